@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.history.amberio.operations import HISTORY, Operation
+from checker.operations import HISTORY, Operation
 from checker.resources import spec_file, specs
 from checker.trace import manifest as manifests
 from checker.trace.load import Traces

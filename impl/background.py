@@ -39,11 +39,11 @@ class BackgroundTask:
     other exception is a bug, but must not end the task; it is also reported to the event loop's exception handler.
     """
 
-    def __init__(self, name: str, look: Callable[[], Awaitable[object]], rest: Rest, *, rests_first: bool) -> None:
+    def __init__(self, name: str, look: Callable[[], Awaitable[object]], rest: Rest, *, waits_first: bool) -> None:
         self.name = name
         self._look = look
         self._rest = rest
-        self._rests_first = rests_first
+        self._waits_first = waits_first
         self._task: asyncio.Task[None] | None = None
         self._is_closing = False
         self.looks = 0
@@ -53,7 +53,7 @@ class BackgroundTask:
 
     def start(self) -> None:
         """Start the task, with a rest or a look."""
-        self._task = asyncio.get_running_loop().create_task(self._keep_looking())
+        self._task = asyncio.get_running_loop().create_task(self._repeat())
 
     async def close(self) -> None:
         """Cancel the current look; if it does not end within CLOSE_S, stop waiting for it."""
@@ -65,8 +65,8 @@ class BackgroundTask:
         if left:
             log.warning("does not end", task=self.name, waited_s=CLOSE_S)
 
-    async def _keep_looking(self) -> None:
-        if self._rests_first:
+    async def _repeat(self) -> None:
+        if self._waits_first:
             await self._survive(self._rest)
         while True:
             self.is_due = True
@@ -108,5 +108,5 @@ class BackgroundMetrics(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the background tasks."""
-        yield metrics.BACKGROUND_LOOKS.by({(task.name,): task.looks for task in self._tasks})
+        yield metrics.BACKGROUND_PASSES.by({(task.name,): task.looks for task in self._tasks})
         yield metrics.BACKGROUND_ERRORS.by({(task.name,): task.errors for task in self._tasks})

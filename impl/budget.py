@@ -14,7 +14,7 @@ from typing import Final
 from impl.client import CLIENT, Client
 from impl.errors import Overloaded
 
-PATIENCE_S: Final = 0.05
+TIMEOUT_S: Final = 0.05
 """How long a request waits before holders are asked to release memory."""
 WAITING_MAX: Final = 256
 """The requests of one account, or of all anonymous clients, that may wait: they count against `limits.requests_max`."""
@@ -166,7 +166,7 @@ class Budget:
     def _recall_later(self) -> None:
         if not self._is_recalling:
             self._is_recalling = True
-            asyncio.get_running_loop().call_later(PATIENCE_S, self._recall)
+            asyncio.get_running_loop().call_later(TIMEOUT_S, self._recall)
 
     def _recall(self) -> None:
         self._is_recalling = False

@@ -13,8 +13,8 @@ class AmberioError(Exception):
     `code` is the stable name that clients match on, `status` the HTTP status. `outcome` is set only for writes
     ("failed": certainly nothing was written, "unknown": it may have been), `retry_after_s` only where waiting helps.
 
-    A class with a `code` of its own is a row of `docs/reference/errors.md`: its docstring's first paragraph is the cause, and
-    `remedy` is what to do about it.
+    A class with a `code` of its own is a row of `docs/reference/errors.md`: its docstring's first paragraph is the
+    cause, and `remedy` is what to do about it.
     """
 
     code: ClassVar[str] = "InternalError"
@@ -309,7 +309,7 @@ class DiskFailed(AmberioError):
     remedy = "Use another node, and replace the disk ([backup](backup.md))."
 
 
-class BadBytes(AmberioError):
+class ChecksumMismatch(AmberioError):
     """No replica has an intact copy of a part; corrupt bytes are never served."""
 
     code, status = "DataCorrupted", 500
@@ -330,7 +330,7 @@ class NoSuchMasterKey(AmberioError):
     remedy = "Name another key, or have an operator add it ([encryption](encryption.md))."
 
 
-class BadSeal(BadBytes):
+class BadSeal(ChecksumMismatch):
     """Something encrypted fails its authentication: it was altered, or belongs elsewhere."""
 
 

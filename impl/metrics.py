@@ -162,7 +162,7 @@ LOOP_DELAY_SECONDS: Final = Histogram(
 )
 CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` finds a fault, else 0.", ("check",))
 RELOADS: Final = Counter("amberio_reloads", "Reloads of a part of the configuration.", ("part", "result"))
-BACKGROUND_LOOKS: Final = Counter("amberio_background_looks", "Finished passes of each background task.", ("task",))
+BACKGROUND_PASSES: Final = Counter("amberio_background_passes", "Finished passes of each background task.", ("task",))
 BACKGROUND_ERRORS: Final = Counter("amberio_background_errors", "Failed passes of each background task.", ("task",))
 
 # -- the database of registers
@@ -177,7 +177,7 @@ STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register steps that wait fo
 STEPS_QUEUED_BYTES: Final = Gauge("amberio_steps_queued_bytes", "Bytes of the bodies in these steps.")
 CACHE_REGISTERS: Final = Gauge("amberio_cache_registers", "Registers in memory.")
 CACHE_BYTES: Final = Gauge("amberio_cache_bytes", "Size of the registers in memory, estimated.")
-ROTTEN_ROWS: Final = Counter("amberio_rotten_rows", "Corrupt rows that were read; each loses a register.")
+CORRUPT_ROWS: Final = Counter("amberio_corrupt_rows", "Corrupt rows that were read; each loses a register.")
 REGISTERS_LOST: Final = Gauge("amberio_registers_lost", "Registers lost here and not recovered yet.")
 REGISTERS_RECOVERED: Final = Counter("amberio_registers_recovered", "Lost registers recovered from other replicas.")
 
@@ -191,10 +191,10 @@ DISK_SLOTS: Final = Gauge("amberio_disk_slots", "Slots whose data the disk holds
 PARTS_STORED: Final = Counter("amberio_parts_stored", "Parts written.")
 PARTS_STORED_BYTES: Final = Counter("amberio_parts_stored_bytes", "Bytes of parts written.")
 PARTS_READ: Final = Counter("amberio_parts_read", "Parts read whose digest was right.")
-PARTS_ROTTEN: Final = Counter("amberio_parts_rotten", "Parts read whose digest was wrong.")
+PARTS_CORRUPT: Final = Counter("amberio_parts_corrupt", "Parts read whose digest was wrong.")
 PARTS_COLLECTED: Final = Counter("amberio_parts_collected", "Parts deleted because no head names them.")
 PARTS_COLLECTED_BYTES: Final = Counter("amberio_parts_collected_bytes", "Bytes of parts deleted for that reason.")
-GC_LOOKS: Final = Counter("amberio_gc_looks", "Finished passes over all parts of this node.")
+GC_PASSES: Final = Counter("amberio_gc_passes", "Finished passes over all parts of this node.")
 GC_MISSING: Final = Counter("amberio_gc_missing", "Parts that a head names and that were missing here.")
 GC_FETCHED: Final = Counter("amberio_gc_fetched", "Missing parts fetched from another replica.")
 GC_SLOTS_UNREADABLE: Final = Gauge(
@@ -255,7 +255,7 @@ OBJECTS_SHORT: Final = Gauge(
     "amberio_objects_short_of_copies", "Objects with too few verified copies in this node's last count of durability."
 )
 SHARDS: Final = Counter(
-    "amberio_shards", "Shards on this node that were stored, read, scrubbed, rotten, collected or retired.", ("what",)
+    "amberio_shards", "Shards on this node that were stored, read, scrubbed, corrupt, collected or retired.", ("what",)
 )
 SHARDS_STORED_BYTES: Final = Counter("amberio_shards_stored_bytes", "Bytes of shards written to this node's disks.")
 STRIPES: Final = Counter(
@@ -275,11 +275,11 @@ SCRUB_PASSES: Final = Counter("amberio_scrub_passes", "Finished scrubs of all pa
 SCRUB_PLACE: Final = Gauge("amberio_scrub_place", "Slots that the present scrub of parts has finished.")
 SCRUB_PARTS: Final = Counter("amberio_scrub_parts", "Parts scrubbed: read and compared with their digest.")
 SCRUB_BYTES: Final = Counter("amberio_scrub_bytes", "Bytes of parts scrubbed.")
-SCRUB_ROTTEN: Final = Counter("amberio_scrub_rotten", "Corrupt parts found by scrubs.")
+SCRUB_CORRUPT: Final = Counter("amberio_scrub_corrupt", "Corrupt parts found by scrubs.")
 SCRUB_REPAIRED: Final = Counter("amberio_scrub_repaired", "Corrupt parts replaced by an intact copy.")
 SCRUB_ROW_PASSES: Final = Counter("amberio_scrub_row_passes", "Finished scrubs of all rows of the database.")
 SCRUB_ROWS: Final = Counter("amberio_scrub_rows", "Rows scrubbed: read and compared with their checksum.")
-SCRUB_ROTTEN_ROWS: Final = Counter("amberio_scrub_rotten_rows", "Corrupt rows found by scrubs.")
+SCRUB_CORRUPT_ROWS: Final = Counter("amberio_scrub_corrupt_rows", "Corrupt rows found by scrubs.")
 
 # -- the rules of buckets
 
@@ -305,12 +305,14 @@ ARCHIVE_UP: Final = Gauge("amberio_archive_up", "1 if the archive answers, else 
 UNSHIPPED: Final = Gauge("amberio_unshipped", "Changes that wait for the archive.")
 UNSHIPPED_BYTES: Final = Gauge("amberio_unshipped_bytes", "Bytes of bodies that wait for the archive.")
 UNSHIPPED_OLDEST_SECONDS: Final = Gauge("amberio_unshipped_oldest_seconds", "For how long the oldest has waited.")
-SET_ASIDE: Final = Gauge("amberio_set_aside", "Objects that the archive refuses, or that an operator has dropped.")
+QUARANTINED: Final = Gauge("amberio_quarantined", "Objects that the archive refuses, or that an operator has dropped.")
 SHIPPED: Final = Counter("amberio_shipped", "Objects shipped to the archive by this node.")
 SHIPPED_BYTES: Final = Counter("amberio_shipped_bytes", "Bytes of objects shipped.")
 SHIPPING_FAILURES: Final = Counter("amberio_shipping_failures", "Shipments that failed; they are tried again.")
-SETTLED: Final = Counter("amberio_settled", "Shipped objects confirmed once no older request could be alive.")
-DOUBTED: Final = Counter("amberio_doubted", "Shipped objects that the archive no longer had; they are shipped again.")
+FINALIZED: Final = Counter("amberio_finalized", "Shipped objects confirmed once no older request could be alive.")
+INVALIDATED: Final = Counter(
+    "amberio_invalidated", "Shipped objects that the archive no longer had; they are shipped again."
+)
 PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node when eviction last measured them.")
 EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the archive has them.")
 EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts evicted.")

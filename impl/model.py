@@ -298,7 +298,7 @@ class Stored(msgspec.Struct, frozen=True):
     etag: str
 
 
-class SetAside(msgspec.Struct, frozen=True, array_like=True):
+class Quarantine(msgspec.Struct, frozen=True, array_like=True):
     """Why a head is not shipped: the archive refuses it for a reason that will not go away by itself.
 
     `since_ms` is when that was found. `is_dropped`: an operator has decided that the archive can do without it.
@@ -315,8 +315,8 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
     `head` is None while nothing was ever written. `accepted` may still be set, as a read can have had that agreed on.
     Where nothing is accepted, a head is vacant: it records how many generations were forgotten here (spec: Healing).
 
-    `archived` is the highest generation that this node knows the archive to hold, 0 for none. `is_settled` means that
-    no request with an older one can still arrive there, so that it stays (spec: Tiering). `set_aside` applies to this
+    `archived` is the highest generation that this node knows the archive to hold, 0 for none. `is_finalized` means that
+    no request with an older one can still arrive there, so that it stays (spec: Tiering). `quarantined` applies to this
     head only: whatever is accepted next is shipped again.
     """
 
@@ -324,8 +324,8 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
     accepted: Ballot = NO_BALLOT
     head: Head | None = None
     archived: int = 0
-    is_settled: bool = False
-    set_aside: SetAside | None = None
+    is_finalized: bool = False
+    quarantined: Quarantine | None = None
 
     @property
     def generation(self) -> int:
@@ -348,12 +348,12 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
         `is_tiered` is whether the path's mode asks for it. Once archived, even on demand, a path is kept up to date:
         otherwise the archive would show objects long gone.
         """
-        if self.head is None or self.head.is_vacant or self.head.is_imported or self.set_aside is not None:
+        if self.head is None or self.head.is_vacant or self.head.is_imported or self.quarantined is not None:
             return False
         return self.generation > self.archived and (is_tiered or self.archived > 0)
 
 
-VIRGIN: Final = Register()
+UNPROMISED: Final = Register()
 
 
 class Packed(msgspec.Struct, frozen=True, array_like=True):
@@ -372,7 +372,7 @@ class Rows(msgspec.Struct, frozen=True, array_like=True):
     """A node's registers in a range, without bodies, in byte order of paths; `has_more` if the range goes on.
 
     `deletions` has the ballots of deletions that are not known to be on a write quorum, which is all that a list needs.
-    `as_of` has the last traced commit that the answer includes, by disk; it is empty if rotten rows may be left out.
+    `as_of` has the last traced commit that the answer includes, by disk; it is empty if corrupt rows may be left out.
     `event` is the trace event of the answer, "" if there is none. `packed` stands for `registers`, if asked for.
     """
 

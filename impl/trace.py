@@ -148,7 +148,7 @@ class FileTrace:
                 deleted=head.deleted if head else False,
                 versions=head.version_ids if head else (),
                 archived=found.archived,
-                settled=found.is_settled,
+                finalized=found.is_finalized,
             )
         )
 

@@ -15,9 +15,9 @@ from checker.modelcheck.model import (
     Model,
     ModelResult,
     Report,
+    SpecMutant,
+    SpecMutantResult,
     Suite,
-    Twin,
-    TwinResult,
     check,
     read_standalone,
     read_suite,
@@ -88,7 +88,7 @@ def model_command(
     raise typer.Exit(report.exit_code)
 
 
-def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[Model], list[Twin]]:
+def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[Model], list[SpecMutant]]:
     models = [model for model in suite.models if (model.name in only if only else deep or not model.is_deep)]
     twins = [twin for twin in suite.twins if not only or twin.name in only]
     if not models and not twins:
@@ -109,7 +109,7 @@ def _show(
     with Progress("checking", names[0]) as progress:
         left = iter(names[1:])
 
-        def seen(result: ModelResult | TwinResult) -> None:
+        def seen(result: ModelResult | SpecMutantResult) -> None:
             console.print(_line(result, width), markup=False)
             if recorder is not None and isinstance(result, ModelResult):
                 recorder.record(result)
@@ -118,7 +118,7 @@ def _show(
         return run(seen=seen)
 
 
-def _line(result: ModelResult | TwinResult, width: int) -> str:
+def _line(result: ModelResult | SpecMutantResult, width: int) -> str:
     if isinstance(result, ModelResult):
         name, well = f"model {result.model}", "ok"
     else:
@@ -153,5 +153,5 @@ def _summarize(console: Console, report: Report, *, is_standalone: bool) -> None
     console.print(f"\n{'; '.join(totals)}", markup=False)
 
 
-def _passed(results: Sequence[ModelResult | TwinResult]) -> str:
+def _passed(results: Sequence[ModelResult | SpecMutantResult]) -> str:
     return f"{sum(result.fault is None and result.cannot is None for result in results)} of {len(results)}"

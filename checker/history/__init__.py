@@ -1,4 +1,6 @@
-"""Judges what clients saw of any system against a consistency model. It needs no spec and no trace (docs/verify/histories.md).
+"""Judges what clients saw of any system against a consistency model. It needs no spec and no trace.
+
+See docs/verify/histories.md.
 
     history = read_history(run)
     verdict = judge(find_model("register"), history, deadline_s=60)
@@ -21,7 +23,6 @@ from checker.history.history import (
 )
 from checker.history.judging import judge
 from checker.history.model import Model, Signature
-from checker.history.reports import as_text, write_reports
 from checker.history.sequential import SequentialModel
 from checker.history.verdict import Anomaly, Verdict
 
@@ -36,11 +37,9 @@ __all__ = [
     "SequentialModel",
     "Signature",
     "Verdict",
-    "as_text",
     "encode_line",
     "find_model",
     "judge",
     "read_history",
     "write_history",
-    "write_reports",
 ]

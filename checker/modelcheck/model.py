@@ -83,7 +83,7 @@ class Model:
         return self.states is not None and self.states <= tlc.SHORT_STATES_MAX
 
 
-class Twin(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SpecMutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A change to one line of one module, and the invariant that it must break in the named model."""
 
     name: str
@@ -95,8 +95,8 @@ class Twin(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     why: str
 
 
-class _Twins(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    twin: list[Twin]
+class _Mutants(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    twin: list[SpecMutant]
     check_deadlock: bool = True
 
 
@@ -118,7 +118,7 @@ class ModelResult(msgspec.Struct, frozen=True):
     log: list[str] = []
 
 
-class TwinResult(msgspec.Struct, frozen=True):
+class SpecMutantResult(msgspec.Struct, frozen=True):
     """The result of one twin; it is refuted if both `fault` and `cannot` are None."""
 
     twin: str
@@ -172,10 +172,10 @@ def checking_only(config: str, check: str) -> str:
     return f"{tlc_config.without(config, 'INVARIANT', 'PROPERTY')}{keyword} {check}\n"
 
 
-def _read_twins(path: Path, models: Sequence[Model]) -> _Twins:
+def _read_mutants(path: Path, models: Sequence[Model]) -> _Mutants:
     """The twins of a spec. Raises CannotCheck if one cannot be applied, or names something that does not exist."""
     try:
-        file = msgspec.convert(tomllib.loads(path.read_text()), _Twins)
+        file = msgspec.convert(tomllib.loads(path.read_text()), _Mutants)
     except FileNotFoundError:
         raise CannotCheck(
             f"{path}: no such file; list the spec's twins there, or check one model without twins: "
@@ -201,7 +201,7 @@ class Suite:
     """All models of one spec, quickest first, and its twins."""
 
     models: list[Model]
-    twins: list[Twin]
+    twins: list[SpecMutant]
 
     @property
     def long_models(self) -> list[Model]:
@@ -223,7 +223,7 @@ def read_suite(spec: str, specs: Path) -> Suite:
     Raises CannotCheck if any is unusable.
     """
     models = find_models(spec, specs / (spec if (specs / spec).is_dir() else SHARED))
-    file = _read_twins(specs / "twins" / f"{spec}.toml", models)
+    file = _read_mutants(specs / "twins" / f"{spec}.toml", models)
     models = [replace(m, check_deadlock=file.check_deadlock) if m.check_deadlock is None else m for m in models]
     return Suite(models, file.twin)
 
@@ -296,7 +296,7 @@ def _cpu_seconds() -> float:
     return times.children_user + times.children_system
 
 
-def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeout_s: float) -> TwinResult:
+def check_mutant(tool: tlc.Tool, model: Model, twin: SpecMutant, *, workers: int, timeout_s: float) -> SpecMutantResult:
     """Apply the twin's change in a scratch directory, and check that it violates the invariant that the twin names."""
     began, before = time.monotonic(), _cpu_seconds()
     with tempfile.TemporaryDirectory(prefix="twin-") as scratch:
@@ -321,7 +321,7 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
         cannot = outcome.error
     elif outcome.violated is None:  # nothing else was checked
         fault = f"TLC did not refute it: {twin.breaks} holds in all {outcome.distinct} states"
-    return TwinResult(
+    return SpecMutantResult(
         twin=twin.name,
         model=twin.model,
         breaks=twin.breaks,
@@ -333,7 +333,7 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
     )
 
 
-def changed_module(directory: Path, twin: Twin) -> str:
+def changed_module(directory: Path, twin: SpecMutant) -> str:
     """The module with the twin's change. Raises CannotCheck unless there is exactly one place for it, on one line."""
     module = directory / f"{twin.module}.tla"
     if not module.is_file():
@@ -351,14 +351,14 @@ class Report(msgspec.Struct, frozen=True):
     """The results for one spec; `unbroken` are the invariants that no twin breaks, except in failed models."""
 
     models: list[ModelResult]
-    twins: list[TwinResult]
+    twins: list[SpecMutantResult]
     unbroken: list[str]
     scope: Scope
 
     @property
     def exit_code(self) -> int:
         """0: all is well; 1: something is wrong with the spec, a model or a twin; 2: something could not be checked."""
-        results: list[ModelResult | TwinResult] = [*self.models, *self.twins]
+        results: list[ModelResult | SpecMutantResult] = [*self.models, *self.twins]
         if any(result.cannot is not None for result in results):
             return 2
         return 1 if self.unbroken or any(result.fault is not None for result in results) else 0
@@ -368,21 +368,21 @@ def check(
     tool: tlc.Tool,
     suite: Suite,
     models: Sequence[Model],
-    twins: Sequence[Twin],
+    twins: Sequence[SpecMutant],
     *,
     workers: int,
     timeout_s: float,
-    seen: Callable[[ModelResult | TwinResult], None] = lambda _: None,
+    seen: Callable[[ModelResult | SpecMutantResult], None] = lambda _: None,
 ) -> Report:
     """Check these of the suite's models and twins one by one, and pass each result to `seen` as it comes."""
-    model_results, twin_results = list[ModelResult](), list[TwinResult]()
+    model_results, mutant_results = list[ModelResult](), list[SpecMutantResult]()
     for model in models:
         model_results.append(check_model(tool, model, workers=workers, timeout_s=timeout_s))
         seen(model_results[-1])
     for twin in twins:
-        twin_results.append(check_twin(tool, suite.model(twin.model), twin, workers=workers, timeout_s=timeout_s))
-        seen(twin_results[-1])
+        mutant_results.append(check_mutant(tool, suite.model(twin.model), twin, workers=workers, timeout_s=timeout_s))
+        seen(mutant_results[-1])
     scope = Scope([tool.release], [model.scope for model in models])
     failed = (suite.model(result.model) for result in model_results if result.violated or result.cannot)
     unproven = {name for model in failed for name in model.checks}
-    return Report(model_results, twin_results, [name for name in suite.unbroken() if name not in unproven], scope)
+    return Report(model_results, mutant_results, [name for name in suite.unbroken() if name not in unproven], scope)

@@ -1,9 +1,9 @@
 """Does anything notice when the spec is weakened? Tries the traces of a corpus, honest and corrupted, and the models.
 
 If nothing would notice that a condition is gone, the checker is no evidence for that condition. So each weakening
-(checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a bounded model
-is violated or has a different number of states. Survivors must be explained in twins/survivors.toml. Only TLC's verdict
-counts: traces that the rules on causes refuse as well must be refused by the replay without them.
+(checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a
+bounded model is violated or has a different number of states. Survivors must be explained in twins/survivors.toml. Only
+TLC's verdict counts: traces that the rules on causes refuse as well must be refused by the replay without them.
 
 One TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail leaves no verdict,
 which counts as noticed; the others are run again without it.

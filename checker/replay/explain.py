@@ -1,7 +1,8 @@
 """Explains a refusal, as text and as values: the event, the false condition, what led to it, and the alternatives.
 
-TLC finds the false condition (checker/replay/evaluate.py and probe.py); the first few refusals are explained in full. What led
-to an event are its causes, their causes and so on, across nodes, and what its own node did with the same key before.
+TLC finds the false condition (checker/replay/evaluate.py and probe.py); the first few refusals are explained in full.
+What led to an event are its causes, their causes and so on, across nodes, and what its own node did with the same key
+before.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,8 @@
 """Finds the logged fields and the variables that an accepted replay does not vouch for (scope.Unconstrained).
 
 The text of the modules settles two cases: a field that nothing mentions is unconstrained, and one that is only
-observed, or compared with a cause, is constrained. Any other mention proves nothing; checker/replay/variation.py tries those.
+observed, or compared with a cause, is constrained. Any other mention proves nothing; checker/replay/variation.py tries
+those.
 """
 
 import re

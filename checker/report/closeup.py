@@ -4,7 +4,7 @@ import heapq
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.report.evidence import TraceEvent
 from checker.report.picture import Dot, Label, Line, Picture, Rect, TimeAxis
 from checker.report.timeline import bar

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.trace.load import ONLY_KEY
 
 SAMPLED_EVENTS_MAX: Final = 1500

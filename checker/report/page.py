@@ -8,7 +8,7 @@ from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
-from checker.history.amberio.operations import describe_outcomes
+from checker.operations import describe_outcomes
 from checker.replay.coverage import ALL
 from checker.report import closeup, timeline
 from checker.report.evidence import Evidence, TraceEvent, gather

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.report.evidence import Evidence, Fault, TraceEvent
 from checker.report.picture import Dot, Label, Line, Picture, Rect, TimeAxis, seconds
 

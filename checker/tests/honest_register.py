@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 
 PATH = "a/b"
 CONDITIONS = ("absent", "exists", "etag_is", "etag_is_not", "generation_is")
@@ -136,7 +136,7 @@ def honest_histories(draw: st.DrawFn, operations_max: int = 25, refusals: bool =
             if operation.kind == "put":
                 client.finished.append(operation)
         planned.append(operation)
-    return _carry_out(planned, attempts)
+    return _execute(planned, attempts)
 
 
 def _plan(draw: st.DrawFn, kind: str, client: _Client, invoke_us: int, etags: list[str], refusals: bool) -> Operation:
@@ -162,7 +162,7 @@ def _plan(draw: st.DrawFn, kind: str, client: _Client, invoke_us: int, etags: li
     )
 
 
-def _carry_out(planned: Sequence[Operation], attempts: list[tuple[int, int]]) -> list[Operation]:
+def _execute(planned: Sequence[Operation], attempts: list[tuple[int, int]]) -> list[Operation]:
     """Carry out all attempts in order; an operation's answer is that of its last attempt."""
     register = Register()
     answered = list(planned)

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from checker.history.amberio.operations import ListedVersion, Operation
+from checker.operations import ListedVersion, Operation
 from checker.tests.honest_register import etag_of, sha256_of
 
 PATHS = ("b/k", "b/l")

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from checker.errors import CannotCheck
 from checker.history.amberio import check, check_operations, unjudged
 from checker.history.amberio.forgetting import Forgotten, forgotten
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.tests.honest_register import (
     PATH,
     arbitrary_histories,

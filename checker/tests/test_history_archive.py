@@ -47,7 +47,7 @@ def delete(etag: str) -> Arrival:
 
 
 def doubt(archived: int) -> ArchiveEvent:
-    return ArchiveEvent(node="n1", incarnation=1, seq=99, event="Doubt", path="run/k", was_archived=archived)
+    return ArchiveEvent(node="n1", incarnation=1, seq=99, event="Invalidate", path="run/k", was_archived=archived)
 
 
 FIRST, SECOND, GONE, THIRD = ship(1, 1), ship(2, 2, "e1"), ship(3, 3, "e2", deleted=True), ship(4, 4)
@@ -105,6 +105,6 @@ def test_a_doubt_is_explained_by_a_late_older_write_or_a_newer_deletion_and_by_n
     (line,) = accusations(held, [*ALL, doubt(2)])
     assert line.startswith("n1.1.99 doubts that the archive has generation 2 of run/k")
     # where there is no object, a deletion counts as held until a late write arrives
-    looked = ArchiveEvent(node="n1", incarnation=1, seq=5, event="Look", path="run/k", generation=3, deleted=True)
+    looked = ArchiveEvent(node="n1", incarnation=1, seq=5, event="Probe", path="run/k", generation=3, deleted=True)
     assert accusations([put(FIRST, "e1")], [FIRST, looked, doubt(3)]) == []
     assert accusations([], [looked, doubt(3)]) != []

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from checker.history.amberio import clients
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 
 READ = Operation(
     client="c", op=1, kind="get", path="k", invoke_us=10, return_us=20, outcome="ok", status=200, generation=1, after=0

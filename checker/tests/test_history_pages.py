@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from checker.history.amberio import pages
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import Item, Page
+from checker.operations import Operation
 
 PATHS = [f"p/{letter}" for letter in "abcde"]
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from checker.history.amberio import scans
 from checker.trace import manifest
 
-ANSWERS = manifest.read(manifest.find()).answers
+RESPONSES = manifest.read(manifest.find()).answers
 PATHS = ("a", "b/1", "b/2", "b/3", "c")
 Heads = dict[str, tuple[int, bool]]
 """The round at which each path was accepted, and whether that is a delete marker."""
@@ -24,13 +24,13 @@ steps = st.lists(st.tuples(st.sampled_from(PATHS), st.sampled_from(("object", "m
 
 def faults(*incarnations: Iterable[dict[str, Any]]) -> list[str]:
     """What the checker says of a node with these events."""
-    assert ANSWERS is not None and ANSWERS.scans is not None
+    assert RESPONSES is not None and RESPONSES.scans is not None
     with TemporaryDirectory() as run:
         (Path(run) / "traces").mkdir()
         for number, events in enumerate(incarnations, start=1):
             lines = [json.dumps({"seq": seq} | event) + "\n" for seq, event in enumerate(events, start=1)]
             (Path(run) / f"traces/n1.{number}.ndjson").write_text("".join(lines))
-        return [fault.text for fault in scans.check(Path(run), ANSWERS.scans, ANSWERS.list, ANSWERS.internal)]
+        return [fault.text for fault in scans.check(Path(run), RESPONSES.scans, RESPONSES.list, RESPONSES.internal)]
 
 
 def accept(commit: int, path: str, what: str = "object") -> dict[str, Any]:

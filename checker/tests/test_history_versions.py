@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 
 from checker.history.amberio import check_operations
-from checker.history.amberio.operations import ListedVersion, Operation
+from checker.operations import ListedVersion, Operation
 from checker.tests.honest_register import etag_of, sha256_of
 from checker.tests.honest_versions import honest_histories
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from checker.history.amberio.operations import Operation, describe_outcomes
+from checker.operations import Operation, describe_outcomes
 
 
 def test_expected_refusals_are_counted_apart_from_errors() -> None:

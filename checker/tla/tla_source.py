@@ -1,9 +1,9 @@
 """Reads a little TLA+ source: modules that extend each other, their definitions, and flat lists of conjuncts.
 
 TLC can evaluate the i-th conjunct of a definition by name (`Op(x)!i`, section 17 of "TLA+2: A Preliminary Guide"), but
-cannot report its text. A definition must begin a line to be found. Formulas other than flat lists
-`/\\ a /\\ b` are left to checker/tla/tla_formula.py. TLC stops if a variable or a constant is missed here; if Init or Next
-is, the verdict says that it was not checked.
+cannot report its text. A definition must begin a line to be found. Formulas other than flat lists `/\\ a /\\ b` are
+left to checker/tla/tla_formula.py. TLC stops if a variable or a constant is missed here; if Init or Next is, the
+verdict says that it was not checked.
 """
 
 import re

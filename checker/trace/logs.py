@@ -1,7 +1,7 @@
 """Loads logs that were not written for the checker, as the manifest's [log] describes them: NDJSON, or OTLP spans.
 
-The result is the same as that of checker/trace/load.py, and messages name the lines of the original files. Unlike traces,
-logs are held in memory, and have no sequence numbers: only the spec can notice that a line is missing.
+The result is the same as that of checker/trace/load.py, and messages name the lines of the original files. Unlike
+traces, logs are held in memory, and have no sequence numbers: only the spec can notice that a line is missing.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,8 +1,9 @@
 """The manifest: all that the checker knows about a spec and the traces that it judges.
 
-A manifest is a TOML file beside the spec's modules; docs/reference/manifests.md lists its keys. It names the trace module,
-the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to corrupt
-a trace so that it must be refused. This module reads and validates it. Nothing else in the checker knows any protocol.
+A manifest is a TOML file beside the spec's modules; docs/reference/manifests.md lists its keys. It names the trace
+module, the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to
+corrupt a trace so that it must be refused. This module reads and validates it. Nothing else in the checker knows any
+protocol.
 """
 
 import dataclasses
@@ -156,7 +157,7 @@ class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scans(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The events that show what replicas answered to lists, and had accepted by then (checker/history/amberio/scans.py).
+    """The events that show what replicas answered to lists, and had accepted by then (scans.py).
 
     `answer` is the event of an answer. One of the `steps` is taken for each change of what a replica has accepted, and
     `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are accepted
@@ -200,12 +201,13 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Manifest:
     """A manifest that has been read and validated.
 
-    `history` names the model of the clients' histories, if any (checker/history/amberio/models.py). `explore` is the module
-    that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the spec's
-    variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they serve
-    explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC sees
-    the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces. With
-    `vary_fields`, an accepted run is replayed with other values, to find fields without effect (checker/replay/variation.py).
+    `history` names the model of the clients' histories, if any (checker/history/amberio/models.py). `explore` is the
+    module that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the
+    spec's variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they
+    serve explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC
+    sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces. With
+    `vary_fields`, an accepted run is replayed with other values, to find fields without effect
+    (checker/replay/variation.py).
     """
 
     path: Path

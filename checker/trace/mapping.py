@@ -1,6 +1,7 @@
 """The sections of a manifest that map an existing log onto an existing spec, and the paths by which they name fields.
 
-checker/trace/logs.py applies `Log` and `Selector`, checker/trace/order.py `Order`, and checker/replay/driver.py `Spec` and `Transition`.
+checker/trace/logs.py applies `Log` and `Selector`, checker/trace/order.py `Order`, and checker/replay/driver.py `Spec`
+and `Transition`.
 """
 
 from collections.abc import Mapping

@@ -31,10 +31,10 @@ def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
             assert key == NO_KEY
     if not (traces.everywhere and traces.with_params):
         return behaviours
-    naming = {number for number, name in enumerate(traces.kinds) if name in traces.with_params}
+    pinning = {number for number, name in enumerate(traces.kinds) if name in traces.with_params}
     return [
         each
-        if any(traces.kind[index] in naming for index in each)
+        if any(traces.kind[index] in pinning for index in each)
         else array("l", (at for at in each if keys[at] >= 0))
         for each in behaviours
     ]

@@ -27,7 +27,7 @@ OBJECTS: Final = 1500
 BODY_BYTES: Final = 16 * 1024
 AT_ONCE: Final = 8
 BUCKET: Final = "bench"
-PATIENCE_S: Final = 300.0
+TIMEOUT_S: Final = 300.0
 
 
 def main() -> None:
@@ -71,7 +71,7 @@ def _config(directory: Path, port: int, archive_port: int) -> Path:
         "auth": {"cluster_secret": "benchmark-secret"},
         "logging": {"level": "warning"},
         "native": {"anonymous": True},
-        "archive": {"archive_type": "s3", "mode": "write_back", "s3": s3, "ships_at_once": AT_ONCE},
+        "archive": {"archive_type": "s3", "mode": "write_back", "s3": s3, "ship_concurrency": AT_ONCE},
     }
     config.write_text(json.dumps(tree))
     config.chmod(0o600)
@@ -122,8 +122,8 @@ def _state(url: str) -> dict[str, float]:
 def _until_shipped(url: str) -> None:
     began_s = time.perf_counter()
     while _state(url)["pending"]:
-        if time.perf_counter() - began_s > PATIENCE_S:
-            raise SystemExit(f"bench: not shipped in {PATIENCE_S:.0f} s")
+        if time.perf_counter() - began_s > TIMEOUT_S:
+            raise SystemExit(f"bench: not shipped in {TIMEOUT_S:.0f} s")
         time.sleep(0.1)
 
 

@@ -15,7 +15,7 @@ from typing import Annotated
 
 import typer
 
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.search.guide.steer import Guide
 from tracegen.search.swarm.draw import draw
@@ -50,11 +50,11 @@ class Curve:
         return firsts[count - 1] if len(firsts) >= count else None
 
 
-def run(scenario: Scenario, seed: int, places: RunPlaces) -> tuple[frozenset[Reached], int]:
+def run(scenario: Scenario, seed: int, run_paths: RunPaths) -> tuple[frozenset[Reached], int]:
     """What one run reached, and how many operations it had."""
-    shutil.rmtree(places.root, ignore_errors=True)
-    report = simulate(scenario, seed, places)
-    return reached_in(events.load(places.traces)), report.operations["total"]
+    shutil.rmtree(run_paths.root, ignore_errors=True)
+    report = simulate(scenario, seed, run_paths)
+    return reached_in(events.load(run_paths.traces)), report.operations["total"]
 
 
 def measure(guided: bool, seeds: int, first_seed: int) -> Curve:
@@ -62,7 +62,7 @@ def measure(guided: bool, seeds: int, first_seed: int) -> Curve:
     with tempfile.TemporaryDirectory() as directory:
         for seed in range(first_seed, first_seed + seeds):
             scenario = guide.next(seed) if guided else draw(seed)
-            tuples, operations = run(scenario, seed, RunPlaces(Path(directory) / "run"))
+            tuples, operations = run(scenario, seed, RunPaths(Path(directory) / "run"))
             guide.report(seed, scenario, tuples)
             curve.add(tuples, operations)
             if len(curve.operations) in MARKS:

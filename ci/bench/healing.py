@@ -21,7 +21,7 @@ from tracegen.backends.spawning import free_ports
 OBJECTS = 10_000
 BODY_BYTES = 4096
 CONNECTIONS = 16
-PATIENCE_S = 300.0
+TIMEOUT_S = 300.0
 HEALED = "amberio_healing_healed_total "
 
 
@@ -81,8 +81,8 @@ def _until_healed(url: str) -> float:
             healed = next((float(line.removeprefix(HEALED)) for line in lines if line.startswith(HEALED)), 0.0)
             if healed >= OBJECTS:
                 return time.perf_counter() - began_s
-        if time.perf_counter() - began_s > PATIENCE_S:
-            raise SystemExit(f"bench: not healed in {PATIENCE_S:.0f} s")
+        if time.perf_counter() - began_s > TIMEOUT_S:
+            raise SystemExit(f"bench: not healed in {TIMEOUT_S:.0f} s")
         time.sleep(0.1)
 
 

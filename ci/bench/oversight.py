@@ -10,19 +10,19 @@ from unittest.mock import AsyncMock, MagicMock
 from impl.access.credentials import Identity
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.oversight import Oversight
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.environment import RealClock
 
 REQUESTS = 20_000
 ROUNDS = 5
 KEY = Identity("AKIAALICE", "alice")
-ANSWER = Answer(200, (*[("x-amz-other", "")] * 4, ("Content-Type", "binary/octet-stream")))
+RESPONSE = Response(200, (*[("x-amz-other", "")] * 4, ("Content-Type", "binary/octet-stream")))
 
 
-async def _handle(request: Request) -> Answer:
+async def _handle(request: Request) -> Response:
     request.signed_by(KEY)
-    return ANSWER
+    return RESPONSE
 
 
 async def _cost_us(route: Route, method: str) -> float:

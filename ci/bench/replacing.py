@@ -41,7 +41,7 @@ def _beside_a_light_client(nodes: Changing) -> None:
     began_s, cpu_s = time.monotonic(), _cpu_s(nodes)
     with under_load(nodes, ("n1", "n2"), THINK_S) as during:
         _set_paused(nodes, is_paused=False)
-        while not nodes.request("GET /_admin/v1/membership").json["is_settled"]:
+        while not nodes.request("GET /_admin/v1/membership").json["is_finalized"]:
             time.sleep(1)
     print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {_cpu_s(nodes) - cpu_s:.1f} CPU-s")
     with under_load(nodes, ("n1", "n2"), THINK_S) as after:

@@ -18,7 +18,7 @@ from typing import Annotated
 import typer
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink
 from tracegen.search.swarm.trial import try_seed
@@ -68,7 +68,7 @@ def measure(mutant: str, seeds: int) -> Row:
                 return Row(mutant, seed, None, 0.0, f"nothing to shrink: {outcome.found[0][:80]}")
             began_s = time.process_time()
             try:
-                shrunk = shrink(RunPlaces(Path(outcome.kept)))
+                shrunk = shrink(RunPaths(Path(outcome.kept)))
             except HarnessError as error:
                 return Row(mutant, seed, None, time.process_time() - began_s, str(error)[:80])
             return Row(mutant, seed, shrunk, time.process_time() - began_s)

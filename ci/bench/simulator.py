@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
 from tracegen.search.swarm.pool import try_seeds
 from tracegen.systems.amberio.sim.cluster import SimCluster
@@ -38,9 +38,9 @@ def idle(count: int) -> float:
     """CPU seconds needed to simulate IDLE_S seconds of a cluster of this size without clients."""
     loop = SimLoop()
     with tempfile.TemporaryDirectory() as directory:
-        places = RunPlaces(Path(directory) / "run")
-        places.make()
-        cluster = SimCluster(ClusterShape(count, count, count // 2 + 1), places, loop, "idle")
+        run_paths = RunPaths(Path(directory) / "run")
+        run_paths.make()
+        cluster = SimCluster(ClusterShape(count, count, count // 2 + 1), run_paths, loop, "idle")
         loop.run_until_complete(cluster.start())
         began_s = time.process_time()
         loop.run_until_complete(loop.sleep(IDLE_S))

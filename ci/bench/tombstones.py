@@ -31,7 +31,7 @@ AT_ONCE: Final = 20_000
 BATCH: Final = 1000
 CLIENTS: Final = 4
 TRIES: Final = 5
-PATIENCE_S: Final = 600.0
+TIMEOUT_S: Final = 600.0
 NODES: Final = ("n1", "n2", "n3")
 PLAIN: Final = "plain"
 QUEUE: Final = "queue"
@@ -71,7 +71,7 @@ def _measure(s3: Any, processes: list[subprocess.Popen[bytes]]) -> None:
     upgraded_s = _page_s(s3, UPGRADED)
     print(f"beside {DELETED:,} tombstones that no node knows to be chosen: {1000 * upgraded_s:.0f} ms")
     began_s = time.perf_counter()
-    while (upgraded_s := _page_s(s3, UPGRADED)) > 3 * plain_s and time.perf_counter() - began_s < PATIENCE_S:
+    while (upgraded_s := _page_s(s3, UPGRADED)) > 3 * plain_s and time.perf_counter() - began_s < TIMEOUT_S:
         time.sleep(0.2)
     print(
         f"once the nodes have asked each other, {time.perf_counter() - began_s:.0f} s later: {1000 * upgraded_s:.1f} ms"

@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.bodies import shard
 from impl.bodies.backends import BACKENDS
-from impl.errors import BadBytes, InvalidArgument
+from impl.errors import ChecksumMismatch, InvalidArgument
 from impl.model import Code, PartRef
 from impl.protocol.striping import sources
 from impl.storage.parts import sha256
@@ -23,7 +23,7 @@ def decode(data: bytes) -> None:
     """The input as a name and a file; and as the number of a code, two bytes of lost shards, and a stripe."""
     name, _, file = data.partition(b" ")
     shard.seal_of(name.decode(errors="replace"), [file])
-    with suppress(BadBytes):
+    with suppress(ChecksumMismatch):
         assert b"".join(shard.parse(name.decode(errors="replace"), file).chunks()) == file
     if len(data) > 3:
         code, lost, body = _CODES[data[0] % len(_CODES)], int.from_bytes(data[1:3], "little"), data[3:]

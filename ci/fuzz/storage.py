@@ -10,7 +10,7 @@ from typing import Final
 
 from impl.errors import Damaged, InvalidArgument
 from impl.model import PATH_BYTES_MAX, Ballot, Head, Register
-from impl.storage.engine import Batch, Engine, Put, RottenRows, Scan
+from impl.storage.engine import Batch, CorruptRows, Engine, Put, Scan
 from impl.storage.engines import Opening, open_engine
 from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.memory import Budget, MemoryDisk
@@ -68,7 +68,7 @@ def _harm(harm: bytes, opening: Opening, model: dict[str, Register]) -> None:
     with suppress(Damaged):
         files = open_engine("files", _DIRECTORY, opening)
         for path, register in model.items():
-            with suppress(RottenRows):
+            with suppress(CorruptRows):
                 assert files.read_all([path]) == {path: register}, "a change of a file went unnoticed"
 
 

@@ -41,7 +41,8 @@ MEANINGS: Final = {
     "auth": {"cluster_secret": "authenticates nodes to each other; the same for all, 8 characters or more"},
     "s3": {
         "enabled": "serve the S3 API",
-        "credentials_file": "the access keys ([`access.md`](../operate/access.md)); without it, all requests are denied",
+        "credentials_file": "the access keys ([`access.md`](../operate/access.md)); without "
+        "it, all requests are denied",
         "region": "the region that clients sign for",
         "domains": "domains for virtual-hosted buckets: `BUCKET.DOMAIN`",
         "anonymous": "anyone may do anything through S3: for tests and trusted networks",
@@ -52,10 +53,12 @@ MEANINGS: Final = {
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
         "rules.lifecycle_every_s": "seconds between two passes of the [lifecycle](../operate/lifecycle.md) worker",
         "rules.lifecycle_day_s": "the length of a day for lifecycle rules; shorten it only in tests",
-        "rules.access_logs_every_s": "seconds after which a node writes the [access logs](../operate/access-logs.md) it holds",
+        "rules.access_logs_every_s": "seconds after which a node writes the [access "
+        "logs](../operate/access-logs.md) it holds",
         "rules.deliver_every_s": "seconds between two searches for changes that targets are owed",
         "rules.backlog_max": "deliveries that may wait for one bucket; beyond, its writes get 503 SlowDown",
-        "rules.targets[].name": "what [notifications](../operate/notifications.md) and [replication](../operate/replication.md) call it",
+        "rules.targets[].name": "what [notifications](../operate/notifications.md) and "
+        "[replication](../operate/replication.md) call it",
         "rules.targets[].kind": "`webhook` and `file` take notifications, `s3` takes replicas",
         "rules.targets[].accounts": "required: the accounts whose buckets may use it; `*` for all",
         "rules.targets[].url": "the address of a webhook, or the endpoint of an S3 store",
@@ -73,7 +76,8 @@ MEANINGS: Final = {
     },
     "native": {"anonymous": "anyone may do anything through the native API"},
     "grpc": {
-        "enabled": "serve [gRPC](../operate/grpc.md) on the ports for clients; with access keys, it needs `s3.simple_keys`",
+        "enabled": "serve [gRPC](../operate/grpc.md) on the ports for clients; with access "
+        "keys, it needs `s3.simple_keys`",
         "calls_max": "calls at once; beyond, the address with most of them loses the slowest",
         "message_bytes_max": "bytes of one message; larger objects are streamed",
     },
@@ -95,12 +99,13 @@ MEANINGS: Final = {
         "chap[].secret": "its secret, 12 characters or more",
         "chap[].target_secret": "with this, the node proves itself to the user, as `amberio`",
         "cache_bytes": "the read cache of all volumes at a node",
-        "patience_s": "how long a request waits for a quorum before it fails",
+        "timeout_s": "how long a request waits for a quorum before it fails",
         "collect_every_s": "the rest between two searches for extents that nothing needs",
         "trace_file": "for tests on one machine: all nodes append the events of `Volume.tla` to this file",
     },
     "log": {
-        "backend": "the ordered log of the [log-authoritative tier](../operate/log-tier.md): `file` in the node itself, for a "
+        "backend": "the ordered log of the [log-authoritative "
+        "tier](../operate/log-tier.md): `file` in the node itself, for a "
         "cluster of one; `server`, which is `amberio log serve`; or `redis`",
         "buckets": "the buckets that the log decides, or `*` for all; name a bucket before you create it",
         "directory": "for `file` and `server`: where the log is",
@@ -116,7 +121,7 @@ MEANINGS: Final = {
         "lease_s": "how soon another node takes over from a shipper that has failed",
         "ship_every_s": "how long entries wait for their segment to fill",
         "segment_bytes": "the size at which a segment is sealed",
-        "ships_at_once": "how many segments are uploaded in parallel",
+        "ship_concurrency": "how many segments are uploaded in parallel",
         "trim_after_s": "how long shipped entries stay in the log; a node that is away for longer loses its hot tier",
         "fanout": "how many runs of one level are merged into one of the next",
         "retention_s": "how far back reads and restores can go, at least; a request whose body takes longer is refused",
@@ -133,7 +138,8 @@ MEANINGS: Final = {
     "encryption": {
         "keys[].name": "the name of a master key; of those with the same name, the first encrypts and all decrypt",
         "keys[].secret": "32 random bytes as text, best as `${NAME}`; `auth.cluster_secret` is the last `default` key",
-        "rotation_grace_s": "seconds that a rotation waits for writes in progress ([encryption](../operate/encryption.md))",
+        "rotation_grace_s": "seconds that a rotation waits for writes in progress "
+        "([encryption](../operate/encryption.md))",
         "vault.address": "the URL of Vault, which has the SSE-KMS keys that are not in `keys`",
         "vault.token": "a token for it, best as `${NAME}`",
         "vault.token_file": "instead, a file with the token, such as Vault Agent's sink; read for each request",
@@ -159,8 +165,8 @@ MEANINGS: Final = {
         "lag_bytes_max": "bytes that may wait for the archive on a node; beyond, writes get 503 SlowDown",
         "lag_s_max": "seconds that a write may wait for the archive; beyond, the same",
         "evict_above_bytes": "when a node holds more, bodies that the archive has leave the disk; 0: never",
-        "request_life_s": "seconds after which a request to the archive can have no effect any more",
-        "ships_at_once": "objects that a node ships at a time",
+        "request_lifetime_s": "seconds after which a request to the archive can have no effect any more",
+        "ship_concurrency": "objects that a node ships at a time",
         "refused_again_s": "seconds until an object that the archive refused is retried",
     },
     "init_scan": {
@@ -209,12 +215,14 @@ MEANINGS: Final = {
         "worker_s": "seconds that a job in a worker may take; ten times as many to compact or filter a table",
     },
     "storage": {
-        "engine": "what keeps the metadata and small bodies ([how to choose](../internals/engines.md)); nodes may differ",
+        "engine": "what keeps the metadata and small bodies ([how to "
+        "choose](../internals/engines.md)); nodes may differ",
         "path": "a node without `disks` keeps its data in the directory `NODE_ID` below this one",
         "memory_bytes_max": "how much the engine `memory` holds, bodies included; then it is a full disk",
         "erasure.data_blocks": "another name of `bodies.rs.k`",
         "erasure.parity_blocks": "another name of `bodies.rs.m`",
-        "wal.sync": "for the [log tier](../operate/log-tier.md): whether a node syncs each batch; the log has it in any case",
+        "wal.sync": "for the [log tier](../operate/log-tier.md): whether a node syncs each "
+        "batch; the log has it in any case",
         "wal.segment_bytes": "the size of the files of its write-ahead log",
         "wal.compression": "whether their records are compressed by zstd",
     },
@@ -304,7 +312,8 @@ taken from the environment. Relative paths begin at the file's own directory. Al
 same file. An unknown key is refused. `SIGHUP` reloads the file ([`restarts.md`](../operate/restarts.md)).
 
 For completion and checks in your editor, point it to the [JSON schema](configuration.schema.json), for example with the
-first line `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. The schema knows keys, types and ranges;
+first line `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. The schema
+knows keys, types and ranges;
 required keys, and rules that involve several, are checked when a node starts.
 """
 

@@ -93,7 +93,7 @@ _ACCESS: Final = (
     Panel("Denials by code", "reqps", _by("code", rate, m.S3_ERRORS, _REFUSED)),
     Panel("Audit events", "ops", _by("kind", rate, m.AUDIT_EVENTS)),
 )
-_PASSES: Final = series(f"{m.BACKGROUND_LOOKS.name}_total", 'task="lifecycle"')
+_PASSES: Final = series(f"{m.BACKGROUND_PASSES.name}_total", 'task="lifecycle"')
 _RULES: Final = (
     _stat("Largest backlog of a target", "short", _most(m.UNDELIVERED)),
     _stat("Longest lag of a target", "s", _most(m.UNDELIVERED_OLDEST_SECONDS)),
@@ -119,7 +119,7 @@ _DISKS: Final = (
     Panel("Steps that wait for a disk", "none", _by(PER_NODE, value, m.STEPS_QUEUED)),
     Panel("Cache", "bytes", _by(PER_NODE, value, m.CACHE_BYTES)),
     Panel("Parts", "Bps", _rates(written=m.PARTS_STORED_BYTES, freed=m.PARTS_COLLECTED_BYTES, scrubbed=m.SCRUB_BYTES)),
-    Panel("Corruption", "ops", _rates(parts=m.PARTS_ROTTEN, rows=m.ROTTEN_ROWS, parts_repaired=m.SCRUB_REPAIRED)),
+    Panel("Corruption", "ops", _rates(parts=m.PARTS_CORRUPT, rows=m.CORRUPT_ROWS, parts_repaired=m.SCRUB_REPAIRED)),
     Panel("Tombstones", "short", _by(PER_NODE, value, m.TOMBSTONES_WATCHED)),
     Panel("Stripes", "ops", _by("what", rate, m.STRIPES)),
     Panel("Stripes that are not whole", "short", _by(PER_NODE, value, m.STRIPES_DAMAGED)),
@@ -129,10 +129,10 @@ _ARCHIVE: Final = (
     _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),
     _stat("Lag", "s", _most(m.UNSHIPPED_OLDEST_SECONDS)),
     _stat("Largest backlog", "bytes", _most(m.UNSHIPPED_BYTES)),
-    _stat("Most objects set aside", "none", _most(m.SET_ASIDE)),
+    _stat("Most objects set aside", "none", _most(m.QUARANTINED)),
     Panel("Lag", "s", _by(PER_NODE, value, m.UNSHIPPED_OLDEST_SECONDS)),
     Panel("Backlog", "bytes", _by(PER_NODE, value, m.UNSHIPPED_BYTES)),
-    Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, settled=m.SETTLED, failed=m.SHIPPING_FAILURES)),
+    Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, settled=m.FINALIZED, failed=m.SHIPPING_FAILURES)),
     Panel("Requests", "reqps", _by("operation,outcome", rate, m.ARCHIVE_REQUESTS)),
     Panel("Latency, p99", "s", _by("operation", _P99, m.ARCHIVE_SECONDS)),
     Panel("Traffic", "Bps", _rates(sent=m.ARCHIVE_SENT_BYTES, received=m.ARCHIVE_RECEIVED_BYTES)),

@@ -1,4 +1,4 @@
-"""docs/reference/errors.md: the errors of each API, from their classes, and the exit codes of all commands, from their tables."""
+"""errors.md: the errors of each API, from their classes, and the exit codes of all commands, from their tables."""
 
 import inspect
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -16,7 +16,8 @@ _BEGIN: Final = """\
 
 Every action that boto3 knows is here. Refused ones get `InvalidAction`: there are no passwords, MFA devices, SAML
 providers, certificates, instance profiles, service-linked roles or organisations, and no record of when a key was last
-used. A parameter that is not supported gets `ValidationError`. [Users, roles and tenants](../operate/iam.md) has the differences
+used. A parameter that is not supported gets `ValidationError`. [Users, roles and
+tenants](../operate/iam.md) has the differences
 from AWS."""
 
 

@@ -24,7 +24,8 @@ _BEGIN: Final = """\
 <!-- written by `make reference` -->
 
 Each node serves its metrics at `/_metrics`, in the text format of Prometheus. That needs a root key, or
-`monitoring: {anonymous: [healthz, metrics]}` on a trusted network ([access](../operate/access.md)). Counters begin at 0 when the
+`monitoring: {anonymous: [healthz, metrics]}` on a trusted network
+([access](../operate/access.md)). Counters begin at 0 when the
 process starts. A metric without a unit counts things.
 """
 

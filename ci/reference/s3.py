@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
-from impl.api.s3.input_policy import EVERYWHERE, Wishes
+from impl.api.s3.input_policy import EVERYWHERE, InputPolicy
 from impl.api.s3.operations import ROWS
 from impl.api.s3.rows import Row
 
@@ -21,11 +21,13 @@ is refused, too.
 
 Honoured everywhere: {everywhere}.
 
-The permission is the action that a bucket policy must allow ([access](../operate/access.md)). For a version, it is the action for
+The permission is the action that a bucket policy must allow ([access](../operate/access.md)). For
+a version, it is the action for
 versions, such as `s3:GetObjectVersion`; for a copy, the source needs `s3:GetObject`, too.
 
 An operation that is not in this table answers `NotImplemented` (501). More on
-[encryption](../operate/encryption.md), [websites](../operate/website.md), [queries](../operate/select.md), and [smaller differences](s3-notes.md).
+[encryption](../operate/encryption.md), [websites](../operate/website.md),
+[queries](../operate/select.md), and [smaller differences](s3-notes.md).
 
 | operation | permission | honoured | harmless | refused |
 |---|---|---|---|---|
@@ -54,15 +56,16 @@ def _line(row: Row, reasons: dict[str, int]) -> str:
     return f"| {row.name} | {permission} | {honoured} | {harmless} | {_with_reasons(inputs.refused, reasons)} |"
 
 
-def _with_reasons(several: Iterable[Wishes], reasons: dict[str, int]) -> str:
+def _with_reasons(several: Iterable[InputPolicy], reasons: dict[str, int]) -> str:
     return ", ".join(
-        f"{_names(wishes.names)} [{reasons.setdefault(_why(wishes), len(reasons) + 1)}]" for wishes in several
+        f"{_names(input_policy.names)} [{reasons.setdefault(_why(input_policy), len(reasons) + 1)}]"
+        for input_policy in several
     )
 
 
-def _why(wishes: Wishes) -> str:
-    but = f" (`{wishes.but}` is accepted)" if wishes.but else ""
-    return f"{wishes.why[0].upper()}{wishes.why[1:]}{but}."
+def _why(input_policy: InputPolicy) -> str:
+    but = f" (`{input_policy.but}` is accepted)" if input_policy.but else ""
+    return f"{input_policy.why[0].upper()}{input_policy.why[1:]}{but}."
 
 
 def _names(names: Iterable[str]) -> str:

@@ -1,7 +1,7 @@
 """The condition keys of policies: the type of each, and the actions that it applies to. Pure.
 
-The policy parser, the request context (`policy_conditions.py`) and `docs/reference/condition-keys.md` all read this table.
-Sources: AWS's Service Authorization Reference, and "AWS global condition context keys" in the IAM User Guide.
+The policy parser, the request context (`policy_conditions.py`) and `docs/reference/condition-keys.md` all read this
+table. Sources: AWS's Service Authorization Reference, and "AWS global condition context keys" in the IAM User Guide.
 """
 
 import re

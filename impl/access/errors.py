@@ -14,8 +14,8 @@ class S3Error(AmberioError):
     """Base of the errors that only S3 clients see.
 
     `message` is the default for `text`. `details` become elements of the answer's XML, in the order given (`None` is
-    left out); `headers` are added to the answer. For `docs/reference/errors.md`, `message` is the cause of an error that has no
-    docstring.
+    left out); `headers` are added to the answer. For `docs/reference/errors.md`, `message` is the cause of an error
+    that has no docstring.
     """
 
     message: ClassVar[str] = "We encountered an internal error. Please try again."

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from impl.api import arguments
-from impl.api.http.exchange import Answer, Operation, Request, json_answer
+from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.rights import on_list, on_object
 from impl.api.walking import Page, visible_page
@@ -19,7 +19,7 @@ PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"
 RESTORE: Final = PREFIX + "/restore/"
 REFUSED_MAX: Final = 100
-"""How many of the refused paths are listed at a time, from the one `after`; `set_aside` counts them all."""
+"""How many of the refused paths are listed at a time, from the one `after`; `quarantined` counts them all."""
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -42,22 +42,22 @@ class IndexItem(msgspec.Struct, frozen=True):
     target: str
     archived_generation: int
     is_archived: bool
-    is_settled: bool
+    is_finalized: bool
     ranges: list[Range]
 
 
-class IndexAnswer(msgspec.Struct, frozen=True):
+class IndexResponse(msgspec.Struct, frozen=True):
     items: list[IndexItem]
     next_cursor: str | None
 
 
-class ArchivedAnswer(msgspec.Struct, frozen=True):
+class ArchivedResponse(msgspec.Struct, frozen=True):
     path: str
     generation: int
     target: str
 
 
-class RestoredAnswer(msgspec.Struct, frozen=True):
+class RestoredResponse(msgspec.Struct, frozen=True):
     """`may_be_evicted`: eviction is on, so the body may leave the disks again at any time."""
 
     path: str
@@ -74,7 +74,7 @@ class RefusedItem(msgspec.Struct, frozen=True):
     is_dropped: bool
 
 
-class DroppedAnswer(msgspec.Struct, frozen=True):
+class DroppedResponse(msgspec.Struct, frozen=True):
     path: str
     generation: int
 
@@ -100,14 +100,14 @@ class ArchiveApi:
             Route(RESTORE + ".+", {"POST": Operation("archive_restore", self.restore, may_restore)}),
         )
 
-    async def status(self, request: Request) -> Answer:
+    async def status(self, request: Request) -> Response:
         """What is waiting on this node to be shipped, what the archive refuses, and the progress of the import."""
         after = arguments.query_arguments(request.query).get("after", "")
         named = await self._operations.refusals.named(after, REFUSED_MAX)
         refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped) for path, why in named]
-        return json_answer(200, {**msgspec.to_builtins(self._operations.lag()), "refused": refused})
+        return json_response(200, {**msgspec.to_builtins(self._operations.lag()), "refused": refused})
 
-    async def index(self, request: Request) -> Answer:
+    async def index(self, request: Request) -> Response:
         """A page of this node's archive records, for the paths it replicates, in byte order of the paths."""
         query = arguments.query_arguments(request.query)
         prefix = arguments.raw_prefix(query)
@@ -119,32 +119,34 @@ class ArchiveApi:
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
         found, after = await visible_page(read_page, request.bucket, after, limit)
         cursor = None if after is None else arguments.encode_cursor(after)
-        return json_answer(200, IndexAnswer([_item(indexed) for indexed in found], cursor))
+        return json_response(200, IndexResponse([_item(indexed) for indexed in found], cursor))
 
-    async def archive(self, request: Request) -> Answer:
+    async def archive(self, request: Request) -> Response:
         """Archive a path's head now, whatever the archive mode, and read the copy back."""
         path = arguments.raw_path(request.path.removeprefix(BLOBS))
         if self._node.is_logged(path):
             raise InvalidArgument(f"{path[:200]!r} is shipped with its log; see `amberio log status`")
         generation, target = await self._operations.archive(path)
         await self._operations.verify(path, generation)
-        return json_answer(200, ArchivedAnswer(path, generation, target))
+        return json_response(200, ArchivedResponse(path, generation, target))
 
-    async def retry(self, request: Request) -> Answer:
+    async def retry(self, request: Request) -> Response:
         """Retry a path that the archive refused."""
         path = arguments.raw_path(request.path.removeprefix(f"{PREFIX}/retry/"))
         generation, target = await self._operations.archive(path)
-        return json_answer(200, ArchivedAnswer(path, generation, target))
+        return json_response(200, ArchivedResponse(path, generation, target))
 
-    async def drop(self, request: Request) -> Answer:
+    async def drop(self, request: Request) -> Response:
         """Give up on archiving a refused path. It stays in the cluster, and is neither retried nor reported again."""
         path = arguments.raw_path(request.path.removeprefix(f"{PREFIX}/drop/"))
-        return json_answer(200, DroppedAnswer(path, await self._operations.refusals.drop(path)))
+        return json_response(200, DroppedResponse(path, await self._operations.refusals.drop(path)))
 
-    async def restore(self, request: Request) -> Answer:
+    async def restore(self, request: Request) -> Response:
         """Bring the whole body of a path back from the archive to the disks of its replicas."""
         path = arguments.raw_path(request.path.removeprefix(RESTORE))
-        return json_answer(200, RestoredAnswer(path, await self._node.restore(path), self._node.cold_tier is not None))
+        return json_response(
+            200, RestoredResponse(path, await self._node.restore(path), self._node.cold_tier is not None)
+        )
 
 
 def _item(indexed: Indexed) -> IndexItem:
@@ -163,6 +165,6 @@ def _item(indexed: Indexed) -> IndexItem:
         target=indexed.target,
         archived_generation=indexed.archived,
         is_archived=head.is_imported or indexed.archived >= head.generation,
-        is_settled=indexed.is_settled,
+        is_finalized=indexed.is_finalized,
         ranges=ranges,
     )

@@ -22,7 +22,7 @@ from impl.access.policy_conditions import RequestProperties
 from impl.access.settings import HEALTH, METRICS, MonitoringSettings, NativeSettings
 from impl.api import arguments
 from impl.api.http.body import BodyStream, require_digest
-from impl.api.http.exchange import Answer, Handler, Operation, Request, Right, RightOf
+from impl.api.http.exchange import Handler, Operation, Request, Response, Right, RightOf
 from impl.api.http.routes import Route
 from impl.api.input_policy import OWNER_EXPECTED
 from impl.api.late_documents import check_again_at_end
@@ -96,14 +96,14 @@ class Guard:
         return Operation(name, handle if is_open else self._checked(name, handle, operation.right))
 
     def _checked(self, name: str, handle: Handler, needs: RightOf) -> Handler:
-        async def checked(request: Request) -> Answer:
+        async def checked(request: Request) -> Response:
             try:
                 return await admitted(request)
             except AccessDenied as error:
                 self.verifier.add_reference(error, request.request_id)
                 raise
 
-        async def admitted(request: Request) -> Answer:
+        async def admitted(request: Request) -> Response:
             now_s = self._clock.now_ms() / 1000
             verified = await self.verifier.verify(request.method, request.path, request.query, request.headers, now_s)
             request.signed_by(verified.identity)
@@ -148,7 +148,7 @@ class Guard:
         Outside buckets, and for operations that only root keys may use, no expectation is met.
         """
 
-        async def for_expected_owner(request: Request) -> Answer:
+        async def for_expected_owner(request: Request) -> Response:
             for expected in owners_expected(request):
                 if request.bucket is None and (right := needs(request)) is not None:
                     request.bucket = await self._bucket(right.bucket)
@@ -164,7 +164,7 @@ class Guard:
         promises.
         """
 
-        async def write_in_bucket(request: Request) -> Answer:
+        async def write_in_bucket(request: Request) -> Response:
             if request.bucket is None:
                 name, _, key = arguments.object_path(request.path.removeprefix(BLOBS)).partition("/")
                 request.bucket = await self._bucket(name) if key else None
@@ -174,7 +174,7 @@ class Guard:
 
         return write_in_bucket
 
-    async def _write_outside(self, handle: Handler, request: Request, name: str) -> Answer:
+    async def _write_outside(self, handle: Handler, request: Request, name: str) -> Response:
         """Write below a name that is no bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(partial(self._buckets.require_unowned, name))
@@ -186,7 +186,7 @@ class Guard:
                 raise OutcomeUnknown(f"written, but not confirmed to be outside any bucket: {error}") from error
         return answer
 
-    async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Answer:
+    async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Response:
         """Write into the bucket that the request was authorised for, however long the body takes to arrive."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(lambda: self._check_again(request, bucket))
@@ -249,7 +249,7 @@ def owners_expected(request: Request) -> Iterator[str]:
             yield unquote_plus(value)
 
 
-async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer, key: str | None) -> Answer:
+async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer, key: str | None) -> Response:
     """As in S3, a client that may not list the key cannot tell a missing object from a forbidden one."""
     try:
         answer = await handle(request)

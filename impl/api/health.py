@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.access.settings import HEALTH
-from impl.api.http.exchange import Answer, Handler, Operation, Request, json_answer
+from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.environment import Clock
 from impl.node.interface import Node
@@ -69,13 +69,13 @@ class HealthApi(Collector):
         """The checks, for Prometheus."""
         yield metrics.CHECK_FAILING.by({(each.name,): float(each.status != "healthy") for each in self.report().checks})
 
-    async def _live(self, request: Request) -> Answer:
+    async def _live(self, request: Request) -> Response:
         """Always 200: a restart cures none of the checks, and restarting a node without a quorum prolongs that."""
-        return json_answer(200, self.report())
+        return json_response(200, self.report())
 
-    async def _ready(self, request: Request) -> Answer:
+    async def _ready(self, request: Request) -> Response:
         report = self.report()
-        return json_answer(503 if report.status == "unhealthy" else 200, report)
+        return json_response(503 if report.status == "unhealthy" else 200, report)
 
     def _check(self, name: str) -> Checked:
         find_fault, status = self._checks[name]

@@ -1,7 +1,7 @@
 """Checks the headers and arguments of a native write: each is honoured or refused, never accepted and ignored.
 
-S3 writes follow the same rule (`impl/api/s3/input_policy.py`). An unknown header or argument might restrict the write or
-change its meaning, so nothing is written.
+S3 writes follow the same rule (`impl/api/s3/input_policy.py`). An unknown header or argument might restrict the write
+or change its meaning, so nothing is written.
 """
 
 import base64

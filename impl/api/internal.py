@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from impl.api import arguments
-from impl.api.http.exchange import Answer, Handler, Operation, Request, json_answer
+from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.nodes_only import NodesOnly
 from impl.errors import DigestMismatch, InvalidArgument, NeverWritten
@@ -48,7 +48,7 @@ class SlotletItem(msgspec.Struct, frozen=True):
     objects: int
 
 
-class SlotletsAnswer(msgspec.Struct, frozen=True):
+class SlotletsResponse(msgspec.Struct, frozen=True):
     slot_id: int
     prefix_len: int
     slotlets: list[SlotletItem]
@@ -64,7 +64,7 @@ class HeadBrief(msgspec.Struct, frozen=True):
     digest: str | None
 
 
-class HeadsAnswer(msgspec.Struct, frozen=True):
+class HeadsResponse(msgspec.Struct, frozen=True):
     slot_id: int
     heads: dict[str, HeadBrief]
 
@@ -75,7 +75,7 @@ class RepairRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     dry_run: bool = False
 
 
-class RepairAnswer(msgspec.Struct, frozen=True):
+class RepairResponse(msgspec.Struct, frozen=True):
     """`repaired_objects`: paths that were behind the source and have caught up, or would with `dry_run`.
 
     `skipped_objects`: paths that were not behind."""
@@ -111,7 +111,7 @@ class InternalApi:
             Route(slot + "/heal/repair", route("repair", "POST", self.repair)),
         )
 
-    async def head(self, request: Request) -> Answer:
+    async def head(self, request: Request) -> Response:
         """This replica's own record of a path, without asking other replicas."""
         slot, rest = self._slot(request)
         path = arguments.raw_path(rest.removeprefix("heads/"))
@@ -121,9 +121,9 @@ class InternalApi:
         register = await self._replica.register(slot, path)
         if not register.accepted and present(register.head) is None:
             raise NeverWritten(f"this replica has no record of {path!r}")
-        return json_answer(200, _record(path, slot, register))
+        return json_response(200, _record(path, slot, register))
 
-    async def put_part(self, request: Request) -> Answer:
+    async def put_part(self, request: Request) -> Response:
         """Store one part. Raises DigestMismatch if the body does not match its digest."""
         slot, rest = self._slot(request)
         digest = _digest(rest)
@@ -131,18 +131,18 @@ class InternalApi:
         if hashlib.sha256(request.body).hexdigest() != digest:
             raise DigestMismatch(f"the body's SHA-256 is not {digest}; the part was not stored")
         reused = await self._replica.put_part(slot, digest, [request.body])
-        return json_answer(200 if reused else 201, PartStored(digest, len(request.body), reused))
+        return json_response(200 if reused else 201, PartStored(digest, len(request.body), reused))
 
-    async def get_part(self, request: Request) -> Answer:
+    async def get_part(self, request: Request) -> Response:
         """The bytes of one part, checked against its digest."""
         slot, rest = self._slot(request)
         digest = _digest(rest)
         part = await self._replica.get_part(slot, digest)
         if part is None:
             raise NeverWritten(f"this replica has no part {digest} in slot {slot}")
-        return Answer(200, (("Content-Type", "application/octet-stream"),), part, len(part))
+        return Response(200, (("Content-Type", "application/octet-stream"),), part, len(part))
 
-    async def slotlets(self, request: Request) -> Answer:
+    async def slotlets(self, request: Request) -> Response:
         """Digests of the slot's heads, grouped by hash prefix. Groups with equal digests need no comparison."""
         slot, _ = self._slot(request)
         text = arguments.query_arguments(request.query).get("prefix_len", "2")
@@ -150,9 +150,9 @@ class InternalApi:
             raise InvalidArgument(f"prefix_len is {text[:80]!r}; use 1 to 4")
         found = await self._replica.slotlets(slot, int(text))
         items = [SlotletItem(slotlet.prefix, slotlet.digest, slotlet.objects) for slotlet in found]
-        return json_answer(200, SlotletsAnswer(slot, int(text), items))
+        return json_response(200, SlotletsResponse(slot, int(text), items))
 
-    async def heads(self, request: Request) -> Answer:
+    async def heads(self, request: Request) -> Response:
         """The heads under the given hash prefixes, by path."""
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
@@ -165,9 +165,9 @@ class InternalApi:
             raise InvalidArgument(f"give up to {PREFIXES_MAX} prefixes, each 1 to 4 lower-case hex digits: {wrong[:3]}")
         found = await self._replica.heads(slot, message.prefixes)
         heads = {path: HeadBrief(_kind(head), head.generation, head_digest(head)) for path, head in found}
-        return json_answer(200, HeadsAnswer(slot, heads))
+        return json_response(200, HeadsResponse(slot, heads))
 
-    async def repair(self, request: Request) -> Answer:
+    async def repair(self, request: Request) -> Response:
         """Adopt what another node has accepted in the slot, for the given paths, or for all if `paths` is empty."""
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
@@ -187,7 +187,7 @@ class InternalApi:
         found = await self._healer.repair(message.source_node_id, slot, message.paths, message.dry_run)
         repaired = found.behind if message.dry_run else found.healed
         skipped = max(0, len(message.paths) - found.behind)
-        return json_answer(200, RepairAnswer(slot, repaired, skipped, found.errors))
+        return json_response(200, RepairResponse(slot, repaired, skipped, found.errors))
 
     def _slot(self, request: Request) -> tuple[int, str]:
         """The slot number in the URL, and the rest of the path after it."""

@@ -11,7 +11,7 @@ import msgspec
 import structlog
 
 from impl.api import arguments
-from impl.api.http.exchange import Answer, Handler, Operation, Request, json_answer
+from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.internal import PREFIX
 from impl.api.nodes_only import NodesOnly
@@ -35,7 +35,7 @@ class DrainRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     draining: bool
 
 
-class DrainAnswer(msgspec.Struct, frozen=True):
+class DrainResponse(msgspec.Struct, frozen=True):
     """`requests` counts the other requests in progress on the node."""
 
     node_id: str
@@ -77,7 +77,7 @@ class MembershipApi:
     def _operation(self, name: str, handle: Handler) -> Operation:
         return Operation(f"internal_{name}", self._door.guarded(handle))
 
-    async def cluster(self, request: Request) -> Answer:
+    async def cluster(self, request: Request) -> Response:
         """The cluster's record and configuration, for one of its nodes."""
         node_id = arguments.query_arguments(request.query).get("node", "")
         membership = self._membership()
@@ -86,14 +86,14 @@ class MembershipApi:
                 f"there is no node {node_id[:40]!r} in this cluster; its nodes are {', '.join(membership.present)}; "
                 "add it with `amberio members add`"
             )
-        return self._door.proved(request, json_answer(200, self._shared(membership)))
+        return self._door.proved(request, json_response(200, self._shared(membership)))
 
-    async def look(self, request: Request) -> Answer:
+    async def look(self, request: Request) -> Response:
         """Whether this node is draining, and how many requests are still in progress."""
-        status = DrainAnswer(self._node_id, self._drainable.draining, max(0, self._in_flight() - 1))
-        return self._door.proved(request, json_answer(200, status))
+        status = DrainResponse(self._node_id, self._drainable.draining, max(0, self._in_flight() - 1))
+        return self._door.proved(request, json_response(200, status))
 
-    async def drain(self, request: Request) -> Answer:
+    async def drain(self, request: Request) -> Response:
         """Start or stop draining this node. A restart also ends it.
 
         A draining node still serves requests and votes, and keeps its slots, unlike one that leaves. But it reports

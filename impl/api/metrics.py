@@ -20,7 +20,7 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.environment import Clock
 from impl.host.freed_memory import resident_bytes
@@ -151,8 +151,8 @@ def metrics_route(collectors: Iterable[Collector]) -> Route:
     for collector in collectors:
         registry.register(collector)
 
-    async def scrape(request: Request) -> Answer:
+    async def scrape(request: Request) -> Response:
         text = generate_latest(registry)
-        return Answer(200, (("Content-Type", CONTENT_TYPE),), text, len(text))
+        return Response(200, (("Content-Type", CONTENT_TYPE),), text, len(text))
 
     return Route(METRICS, {"GET": Operation("metrics", scrape)})

@@ -10,7 +10,7 @@ import msgspec
 from impl.api import arguments, conditions, input_policy
 from impl.api.deletes import delete_current, mark
 from impl.api.http.body import BodyStream, WholeBody, require_digest
-from impl.api.http.exchange import Answer, HeaderPairs, Operation, Request, error_answer, json_answer
+from impl.api.http.exchange import HeaderPairs, Operation, Request, Response, error_response, json_response
 from impl.api.http.routes import Route
 from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
@@ -40,7 +40,7 @@ PREFIX: Final = "/_/api/v1"
 HEALTH: Final = PREFIX + "/healthz"
 
 
-class PutAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+class PutResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     path: str
     slot_id: int
     generation: int
@@ -52,7 +52,7 @@ class PutAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     blob_id: str | None = None
 
 
-class DeleteAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+class DeleteResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     path: str
     generation: int
     committed_replicas: int
@@ -70,7 +70,7 @@ class Item(msgspec.Struct, frozen=True):
     updated_at: str
 
 
-class ListAnswer(msgspec.Struct, frozen=True):
+class ListResponse(msgspec.Struct, frozen=True):
     items: list[Item]
     next_cursor: str | None
 
@@ -82,7 +82,7 @@ class DiskItem(msgspec.Struct, frozen=True):
     status: DiskStatus
 
 
-class HealthAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
+class HealthResponse(msgspec.Struct, frozen=True, omit_defaults=True):
     """`status` is "ok", or "degraded" if disks of the node have failed or are full, or if its archive is `away`.
 
     `disks` is present only if the node has several, or if one is not healthy.
@@ -105,11 +105,11 @@ class MemberItem(msgspec.Struct, frozen=True):
     incarnation: int | None
 
 
-class NodesAnswer(msgspec.Struct, frozen=True):
+class NodesResponse(msgspec.Struct, frozen=True):
     nodes: list[MemberItem]
 
 
-class SlotAnswer(msgspec.Struct, frozen=True):
+class SlotResponse(msgspec.Struct, frozen=True):
     path: str
     slot_id: int
     replicas: tuple[str, ...]
@@ -152,7 +152,7 @@ class NativeApi:
 
     # -- writes
 
-    async def put(self, request: Request) -> Answer:
+    async def put(self, request: Request) -> Response:
         """Create or replace an object. If `_is_versioned`, create a new version and keep the earlier ones."""
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
@@ -181,10 +181,10 @@ class NativeApi:
             return _refused(request, path, condition, written)
         replayed = written.outcome == "replayed"
         etag = _quoted(written.etag)
-        answer = PutAnswer(
+        answer = PutResponse(
             path, written.slot, written.generation, etag, written.size_bytes, written.committed_replicas, replayed
         )
-        return json_answer(200 if replayed else 201, answer, _version_headers(etag, written.generation))
+        return json_response(200 if replayed else 201, answer, _version_headers(etag, written.generation))
 
     async def _admitted(self, request: Request, path: str) -> bytes | BodySource:
         """The body to store. The guard has checked the quota for one whose length is known."""
@@ -193,7 +193,7 @@ class NativeApi:
             return body
         return await self._quotas.admit(request.bucket, path, body)
 
-    async def _put_version(self, request: Request, path: str, condition: Condition) -> Answer:
+    async def _put_version(self, request: Request, path: str, condition: Condition) -> Response:
         """Write a new version. Its body always goes into parts, as the head holds it next to other versions."""
         admitted = await self._admitted(request, path)
         body = WholeBody(admitted) if isinstance(admitted, bytes) else admitted
@@ -215,7 +215,7 @@ class NativeApi:
         now = await self._node.head(path)
         made = now.at(written.version) if now is not None else None
         replayed, etag = written.outcome == "replayed", _quoted(written.etag)
-        answer = PutAnswer(
+        answer = PutResponse(
             path,
             written.slot,
             written.generation,
@@ -226,9 +226,9 @@ class NativeApi:
             spelled(written.version),
             None if made is None else blob_id(path, made),
         )
-        return json_answer(200 if replayed else 201, answer, _version_headers(etag, written.generation))
+        return json_response(200 if replayed else 201, answer, _version_headers(etag, written.generation))
 
-    async def delete(self, request: Request) -> Answer:
+    async def delete(self, request: Request) -> Response:
         """Replace an object with a tombstone. Deleting it again is no error; deleting one that was never written is.
 
         `?version=` removes that version, and `?versioned=true` adds a delete marker on top of all versions. In a
@@ -255,7 +255,7 @@ class NativeApi:
         if written.generation == 0 or await self._found_inherited(request, path, written):
             raise NeverWritten(f"{path!r} was never written")
         has_version = (bool(query) or written.marker) and written.outcome != "unchanged"
-        answer = DeleteAnswer(
+        answer = DeleteResponse(
             path,
             written.generation,
             written.committed_replicas,
@@ -263,7 +263,7 @@ class NativeApi:
             spelled(written.version) if has_version else None,
             has_version and written.marker,
         )
-        return json_answer(200, answer, _version_headers(None, written.generation))
+        return json_response(200, answer, _version_headers(None, written.generation))
 
     async def _found_inherited(self, request: Request, path: str, written: Written) -> bool:
         """Did a tenant's delete find only a tombstone that is older than its bucket?"""
@@ -274,7 +274,7 @@ class NativeApi:
 
     # -- reads
 
-    async def get(self, request: Request) -> Answer:
+    async def get(self, request: Request) -> Response:
         """Read an object or a range of it. Also serves HEAD."""
         path = arguments.object_path(request.path[len(BLOBS) :])
         query = arguments.query_arguments(request.query) if request.query else {}
@@ -292,7 +292,7 @@ class NativeApi:
         if query and head.current is not None:
             version += (("x-amberio-version", spelled(head.version)), ("x-amberio-blob-id", blob_id(path, head)))
         if head.deleted:
-            return error_answer(Deleted(f"{path!r} is deleted"), request.request_id, version)
+            return error_response(Deleted(f"{path!r} is deleted"), request.request_id, version)
         version += (("Last-Modified", formatdate(head.updated_at_ms // 1000, usegmt=True)),)
         headers = request.headers
         verdict = conditions.read_verdict(
@@ -303,36 +303,36 @@ class NativeApi:
             request.header(b"if-unmodified-since"),
         )
         if verdict == "not_modified":
-            return Answer(304, version)
+            return Response(304, version)
         if verdict == "failed":
             error: AmberioError = PreconditionFailed(f"{path!r} is at {_quoted(head.etag)}, which the request excludes")
-            return error_answer(error, request.request_id, version)
+            return error_response(error, request.request_id, version)
         span = arguments.span(query.get("start"), query.get("end"), head.size_bytes) if query else None
         if span is None and b"range" in headers and conditions.range_applies(head, request.header(b"if-range")):
             found = conditions.byte_range(request.header(b"range"), head.size_bytes)
             if found == "unsatisfiable":
                 error = RangeNotSatisfiable(f"{path!r} has {head.size_bytes} bytes; ask for a range within them")
-                return error_answer(error, request.request_id, (("Content-Range", f"bytes */{head.size_bytes}"),))
+                return error_response(error, request.request_id, (("Content-Range", f"bytes */{head.size_bytes}"),))
             span = found
         return await self._content(request, path, head, version, span)
 
     async def _content(
         self, request: Request, path: str, head: Head, version: HeaderPairs, span: tuple[int, int] | None
-    ) -> Answer:
+    ) -> Response:
         start, end = span or (0, head.size_bytes)
         about: HeaderPairs = (("Content-Type", head.content_type), ("Accept-Ranges", "bytes"), *version)
         if span is not None:
             about += (("Content-Range", f"bytes {start}-{end - 1}/{head.size_bytes}"),)
         status = 200 if span is None else 206
         if request.method == "HEAD" or end == start:
-            return Answer(status, about, b"", end - start)
+            return Response(status, about, b"", end - start)
         if head.body is not None and envelope_of(head.attributes) is None:
             body = head.body if span is None else head.body[start:end]
-            return Answer(status, about, body, end - start)
+            return Response(status, about, body, end - start)
         content = await self.encryption.content(path, head)
-        return Answer(status, about, await content.for_answer(start, end), end - start)
+        return Response(status, about, await content.for_response(start, end), end - start)
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> Response:
         """A page of the objects whose path begins with a prefix."""
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
@@ -345,11 +345,11 @@ class NativeApi:
 
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
         items, after = await visible_page(read_page, request.bucket, after, limit)
-        return json_answer(200, ListAnswer(items, None if after is None else arguments.encode_cursor(after)))
+        return json_response(200, ListResponse(items, None if after is None else arguments.encode_cursor(after)))
 
     # -- the cluster, as a client may see it
 
-    async def health(self, request: Request) -> Answer:
+    async def health(self, request: Request) -> Response:
         """Is this node ready to serve requests?"""
         node = self._node
         reason = "draining: the node is about to stop" if self.draining else node.not_ready()
@@ -361,7 +361,7 @@ class NativeApi:
         are_healthy = all(disk.status == "healthy" for disk in disks)
         lag = node.lag()
         archive = "away" if lag is not None and lag.trouble is not None else ""
-        answer = HealthAnswer(
+        answer = HealthResponse(
             "ok" if are_healthy and not archive else "degraded",
             node.node_id,
             node.cluster_id,
@@ -371,25 +371,25 @@ class NativeApi:
             node.membership().epoch,
             node.membership().slots_moving,
         )
-        return json_answer(200, answer)
+        return json_response(200, answer)
 
-    async def nodes(self, request: Request) -> Answer:
+    async def nodes(self, request: Request) -> Response:
         """All nodes, with their status as seen from this one."""
         members = [
             MemberItem(member.node_id, member.address, member.status, member.incarnation)
             for member in self._node.members()
         ]
-        return json_answer(200, NodesAnswer(members))
+        return json_response(200, NodesResponse(members))
 
-    async def resolve(self, request: Request) -> Answer:
+    async def resolve(self, request: Request) -> Response:
         """The slot and replicas of a path. Clients should ask the first node listed."""
         encoded = [pair[5:] for pair in request.query.split("&") if pair.startswith("path=")]
         if len(encoded) != 1:
             raise InvalidArgument("give the path to resolve once, as ?path=photos/cat.jpg")
         path = arguments.object_path(encoded[0].replace("+", " "))
         slot, replicas = self._node.locate(path)
-        return json_answer(
-            200, SlotAnswer(path, slot, tuple(self._node.by_preference(replicas.nodes)), replicas.write_quorum)
+        return json_response(
+            200, SlotResponse(path, slot, tuple(self._node.by_preference(replicas.nodes)), replicas.write_quorum)
         )
 
 
@@ -422,7 +422,7 @@ def _write_condition(request: Request) -> Condition:
     )
 
 
-def _refused(request: Request, path: str, condition: Condition, written: Written) -> Answer:
+def _refused(request: Request, path: str, condition: Condition, written: Written) -> Response:
     if written.is_id_taken:
         error: AmberioError = WriteIdReused(
             f"{path!r}: this x-amberio-write-id is that of another write, which made generation {written.generation}; "
@@ -433,7 +433,7 @@ def _refused(request: Request, path: str, condition: Condition, written: Written
         error = Conflict(text)
     else:
         error = PreconditionFailed(f"{path!r} is at generation {written.generation}, which the condition excludes")
-    return error_answer(error, request.request_id, _version_headers(None, written.generation))
+    return error_response(error, request.request_id, _version_headers(None, written.generation))
 
 
 def _version_headers(etag: str | None, generation: int) -> HeaderPairs:

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.api.http.exchange import Answer, Handler, Request, error_answer, read_body
+from impl.api.http.exchange import Handler, Request, Response, error_response, read_body
 from impl.client import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 from impl.errors import DigestMismatch, Overloaded, Unauthorised
@@ -50,13 +50,13 @@ class NodesOnly:
     def guarded(self, handle: Handler) -> Handler:
         """Wraps `handle`: it runs only if the caller has proved the secret, and the body matches the proof."""
 
-        async def checked(request: Request) -> Answer:
+        async def checked(request: Request) -> Response:
             target = f"{request.path}?{request.query}" if request.query else request.path
             try:
                 digest = self._secret.check(request.method, target, request.headers)
                 self._spend(request.headers[CHALLENGE].decode("latin-1"))
             except Unauthorised as error:
-                return error_answer(error, request.request_id, ((CHALLENGE.decode(), self._challenge()),))
+                return error_response(error, request.request_id, ((CHALLENGE.decode(), self._challenge()),))
             is_account(ACCOUNT)
             body = await read_body(request, PART_BYTES)
             if hashlib.sha256(body).hexdigest() != digest:
@@ -66,7 +66,7 @@ class NodesOnly:
 
         return checked
 
-    def proved(self, request: Request, answer: Answer) -> Answer:
+    def proved(self, request: Request, answer: Response) -> Response:
         """The answer with a proof that the intended node sent it, unaltered, in reply to this request."""
         assert isinstance(answer.body, bytes)
         received = (request.headers[name].decode("latin-1") for name in (CHALLENGE, PROOF))

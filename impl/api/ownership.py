@@ -16,7 +16,7 @@ from impl.access.auth import Verifier
 from impl.access.bucket import Bucket
 from impl.api import arguments
 from impl.api.bucket_registers import change_bucket, read_bucket
-from impl.api.http.exchange import Answer, Operation, Request, json_answer, read_body
+from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
 from impl.environment import Clock
 from impl.errors import InvalidArgument
@@ -36,7 +36,7 @@ class OwnedBucket(msgspec.Struct, frozen=True):
     has_keys: bool
 
 
-class BucketsAnswer(msgspec.Struct, frozen=True):
+class BucketsResponse(msgspec.Struct, frozen=True):
     items: list[OwnedBucket]
     next_cursor: str | None
 
@@ -62,20 +62,20 @@ class OwnershipApi:
             Route(PREFIX + "/[^/]+/owner", owner),
         )
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> Response:
         """A page of all buckets, by name."""
         query = arguments.query_arguments(request.query)
         after = arguments.decode_cursor(query.get("cursor"))
         listing = await self._node.list(registers.START, arguments.list_limit(query.get("limit")), after, False)
         found = [registers.of_head(path.removeprefix(registers.START), head) for path, head in listing.items]
         cursor = None if listing.next_after is None else arguments.encode_cursor(listing.next_after)
-        return json_answer(200, BucketsAnswer([await self._owned(bucket) for bucket in found], cursor))
+        return json_response(200, BucketsResponse([await self._owned(bucket) for bucket in found], cursor))
 
-    async def look(self, request: Request) -> Answer:
+    async def look(self, request: Request) -> Response:
         """The owner of one bucket."""
-        return json_answer(200, await self._owned(await read_bucket(self._node, _name(request))))
+        return json_response(200, await self._owned(await read_bucket(self._node, _name(request))))
 
-    async def give(self, request: Request) -> Answer:
+    async def give(self, request: Request) -> Response:
         """Transfer a bucket and everything in it to another account. Its policy stays as it is."""
         try:
             message = msgspec.json.decode(await read_body(request, _BODY_BYTES_MAX), type=NewOwner)
@@ -89,7 +89,7 @@ class OwnershipApi:
         bucket = await change_bucket(self._node, _name(request), give, f"{self._clock.now_ms():x}-{request.request_id}")
         log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=message.owner)
         request.details = f"owner={message.owner}"
-        return json_answer(200, await self._owned(give(bucket)))
+        return json_response(200, await self._owned(give(bucket)))
 
     async def _owned(self, bucket: Bucket) -> OwnedBucket:
         account = self._keys.keys.account_of(bucket.owner)

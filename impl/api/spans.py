@@ -19,7 +19,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from structlog.contextvars import bound_contextvars
 
 from impl.access.settings import HEALTH, METRICS
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.config.settings import OpenTelemetrySettings
 from impl.protocol import events
@@ -52,7 +52,7 @@ class Spans:
         self._provider.shutdown()
 
     def _operation(self, operation: Operation) -> Operation:
-        async def with_span(request: Request) -> Answer:
+        async def with_span(request: Request) -> Response:
             carrier = {name: request.header(name.encode()) or "" for name in _PROPAGATOR.fields}
             parent = _PROPAGATOR.extract(carrier, Context())
             span = request.span = _RequestSpan(self._tracer.start_span(operation.name, parent, SpanKind.SERVER))

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.errors import NotReady
 
@@ -11,7 +11,7 @@ def nothing_but(routes: Sequence[Route], why: Callable[[], str]) -> Callable[[Re
     """Serves `routes`, whose patterns are plain paths; all other requests get NotReady with the reason `why()`."""
     served = {(route.pattern, method): kept for route in routes for method, kept in route.operations.items()}
 
-    async def refuse(request: Request) -> Answer:
+    async def refuse(request: Request) -> Response:
         raise NotReady(why())
 
     refusal = Operation("uninitialised", refuse)

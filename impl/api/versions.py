@@ -1,8 +1,8 @@
 """Version ids, blob ids, and the limits on versions, for all APIs. Pure.
 
-A blob id (docs/reference/native-api.md) identifies a version of a path. It is a ULID: 48 bits of time in milliseconds and 80
-bits of anything, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The time is that of
-the version, and the rest is a digest of its identity. So every node computes the same id, and none is stored.
+A blob id (docs/reference/native-api.md) identifies a version of a path. It is a ULID: 48 bits of time in milliseconds
+and 80 bits of anything, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The time is
+that of the version, and the rest is a digest of its identity. So every node computes the same id, and none is stored.
 """
 
 from typing import Final

@@ -147,7 +147,7 @@ class _Writer:
             if operation == "put" and any(delivery.destination for delivery in entry.deliveries):
                 terms["attributes"] = with_attribute(terms["attributes"], STATUS, "PENDING")
             await self._announce(path, entry)
-            return await self._carry_out(path, entry, partial(make, **terms))
+            return await self._execute(path, entry, partial(make, **terms))
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> Entry | None:
         """The entry for a change; None if no target is owed it."""
@@ -167,7 +167,7 @@ class _Writer:
         except OutcomeUnknown as error:
             raise NoQuorum(f"the change of {path!r} could not be announced; nothing was written") from error
 
-    async def _carry_out(self, path: str, entry: Entry, make: _Make) -> Written:
+    async def _execute(self, path: str, entry: Entry, make: _Make) -> Written:
         """Make an announced change. If its outcome is unknown, the entry stays for others to confirm or abandon."""
         try:
             written = await make()

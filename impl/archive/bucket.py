@@ -20,7 +20,7 @@ class Label(msgspec.Struct, frozen=True):
     content_type: str
     metadata: Mapping[str, str]
     headers: Mapping[str, str] = NO_METADATA
-    """Names are from `face.HEADERS`."""
+    """Names are from `interface.HEADERS`."""
 
 
 class Condition(msgspec.Struct, frozen=True):

@@ -25,7 +25,7 @@ from impl.errors import ArchiveUnavailable, NotInArchive
 THREADS: Final = 4
 
 log = structlog.get_logger(__name__)
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 async def open_directory(
@@ -124,10 +124,10 @@ class DirectoryBucket:
             self._tree.drop(key, (part,))
             raise
 
-    async def _run(self, step: Callable[[], Answer], what: str) -> Answer:
+    async def _run(self, step: Callable[[], T], what: str) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._step, step, what)
 
-    def _step(self, step: Callable[[], Answer], what: str) -> Answer:
+    def _step(self, step: Callable[[], T], what: str) -> T:
         try:
             self._tree.reopen_if_lost()
             return step()

@@ -110,7 +110,7 @@ def of_directory(error: OSError, what: str) -> ArchiveError:
 def as_archive_error(error: ClientError | BotoCoreError, what: str) -> AmberioError:
     """Convert an error from boto3; `what` names the request in the message."""
     if isinstance(error, ClientError):
-        return _of_answer(error.response, what, error.operation_name)
+        return _of_response(error.response, what, error.operation_name)
     if isinstance(error, (FlexibleChecksumError, ChecksumError)):
         return ArchiveCorrupted(f"{what}: {error}")
     if isinstance(error, TRANSIENT):
@@ -118,7 +118,7 @@ def as_archive_error(error: ClientError | BotoCoreError, what: str) -> AmberioEr
     return ArchiveRefused(f"{what}: {error}; look at the archive's settings")
 
 
-def _of_answer(answer: Mapping[str, Any], what: str, operation: str) -> AmberioError:
+def _of_response(answer: Mapping[str, Any], what: str, operation: str) -> AmberioError:
     error_body, metadata = answer.get("Error", {}), answer.get("ResponseMetadata", {})
     code, status = str(error_body.get("Code", "")), int(metadata.get("HTTPStatusCode", 500))
     kind = BY_CODE.get(code) or BY_STATUS.get(status) or (ArchiveUnavailable if status >= 500 else ArchiveRefused)

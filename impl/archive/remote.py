@@ -56,7 +56,7 @@ log = structlog.get_logger(__name__)
 
 
 class RemoteArchive:
-    """See `face.Archive`. Each chunk of a body is read by one request, of at most `Limits.part_bytes`."""
+    """See `interface.Archive`. Each chunk of a body is read by one request, of at most `Limits.part_bytes`."""
 
     def __init__(
         self, bucket: Bucket, limits: Limits, clock: Clock, random: Random, metrics: ArchiveMetrics | None = None

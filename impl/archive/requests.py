@@ -22,7 +22,7 @@ from impl.errors import (
 WRITES: Final = frozenset({"put_object", "delete_object", "complete_upload"})
 """The requests with effects that others can see."""
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class InDoubt(ArchiveUnavailable):
@@ -61,7 +61,7 @@ class Requests:
     def retries_left(self) -> float:
         return self._budget.left
 
-    async def ask(self, operation: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def ask(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         """Send a request, with retries, and return its result; `operation` is its name in the metrics.
 
         Raises the last attempt's error. But if any attempt of a write got no answer, raises ArchiveUnavailable, or
@@ -103,7 +103,7 @@ class Requests:
             wait_s = max(wait_s, error.after_s)
         return wait_s if self._budget.take() else None
 
-    async def _in_turn(self, operation: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def _in_turn(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         if self._limit.locked() and self.waiting >= self._limits.waiting_max:
             raise _NotSent(ArchiveThrottled(f"{self.waiting} requests wait for the archive already; ask again later"))
         self.waiting += 1
@@ -118,7 +118,7 @@ class Requests:
             self.in_flight -= 1
             self._limit.release()
 
-    async def _once(self, operation: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def _once(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         began_s = self._clock.monotonic_s()
         permit = self._breaker.admit(began_s)
         if permit is None:
@@ -143,7 +143,7 @@ class Requests:
                 self._budget.answered()
         return answer
 
-    async def _in_time(self, operation: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def _in_time(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         try:
             async with asyncio.timeout(self._limits.attempt_s):
                 return await request()

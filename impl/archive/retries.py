@@ -2,9 +2,9 @@
 here.
 
 All requests to one archive share both. The budget prevents retries from multiplying the load on an archive that is in
-trouble: n requests become at most n + `retry_budget` + n * `retries_per_answer`. The breaker saves requests from timing
-out one after the other: after several failures in a row it blocks all requests for a while, then lets one through as a
-probe.
+trouble: n requests become at most n + `retry_budget` + n * `retries_per_response`. The breaker saves requests from
+timing out one after the other: after several failures in a row it blocks all requests for a while, then lets one
+through as a probe.
 """
 
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ class Limits:
     - `in_flight_max`, `waiting_max`: the most concurrent requests, and the most that may queue for a slot.
     - `attempts_max`, `attempt_s`: the most attempts per request, and the time limit of each.
     - `backoff_s`, `backoff_max_s`: the approximate wait before the first retry, and the longest wait before any.
-    - `retry_budget`, `retries_per_answer`: the size of the retry budget, and how much of it each answer restores.
+    - `retry_budget`, `retries_per_response`: the size of the retry budget, and how much of it each answer restores.
     - `failures_max`: consecutive failures that open the circuit; `pause_s`, `pause_max_s`: for how long, at first and
       after many failed probes.
     """
@@ -35,7 +35,7 @@ class Limits:
     backoff_s: float = 0.1
     backoff_max_s: float = 5.0
     retry_budget: int = 50
-    retries_per_answer: float = 0.1
+    retries_per_response: float = 0.1
     failures_max: int = 8
     pause_s: float = 1.0
     pause_max_s: float = 30.0
@@ -56,7 +56,7 @@ class RetryBudget:
         return True
 
     def answered(self) -> None:
-        self.left = min(self.left + self._limits.retries_per_answer, float(self._limits.retry_budget))
+        self.left = min(self.left + self._limits.retries_per_response, float(self._limits.retry_budget))
 
 
 class Breaker:
@@ -118,9 +118,9 @@ class Breaker:
         return self._permit
 
 
-def backoff_s(limits: Limits, attempt: int, chance: float) -> float:
-    """The wait after this many attempts, in seconds: exponential with full jitter. `chance` is in [0, 1).
+def backoff_s(limits: Limits, attempt: int, jitter: float) -> float:
+    """The wait after this many attempts, in seconds: exponential with full jitter. `jitter` is in [0, 1).
 
     Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
     """
-    return chance * min(limits.backoff_max_s, limits.backoff_s * 2.0 ** min(attempt, 32))
+    return jitter * min(limits.backoff_max_s, limits.backoff_s * 2.0 ** min(attempt, 32))

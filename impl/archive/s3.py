@@ -49,7 +49,7 @@ _FIELDS: Final = {
 }
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in an answer."""
 
-Answer = Mapping[str, Any]
+Response = Mapping[str, Any]
 """boto3's answer to a request."""
 
 
@@ -186,7 +186,7 @@ class S3Bucket:
 
     async def _call(
         self, operation: str, given: Mapping[str, Any], missing: type[AmberioError] = NotInArchive
-    ) -> Answer:
+    ) -> Response:
         try:
             return await asyncio.wrap_future(self._begin(self._ask, operation, given))
         except NotInArchive as error:
@@ -194,9 +194,9 @@ class S3Bucket:
 
     # -- on a thread
 
-    def _ask(self, operation: str, given: Mapping[str, Any]) -> Answer:
+    def _ask(self, operation: str, given: Mapping[str, Any]) -> Response:
         try:
-            return cast(Answer, getattr(self._client, operation)(Bucket=self._name, **given))
+            return cast(Response, getattr(self._client, operation)(Bucket=self._name, **given))
         except (ClientError, BotoCoreError) as error:
             raise as_archive_error(error, f"{operation} {given.get('Key', self._name)}") from error
 
@@ -236,7 +236,7 @@ def _conditions(condition: Condition) -> dict[str, str]:
     return {**given, "IfNoneMatch": "*"} if condition.if_absent else given
 
 
-def _archived(key: str, answer: Answer) -> Archived:
+def _archived(key: str, answer: Response) -> Archived:
     # for a range, Content-Range ends with the size of the whole object
     size = str(answer.get("ContentRange", answer["ContentLength"])).rpartition("/")[2]
     return Archived(
@@ -251,7 +251,7 @@ def _archived(key: str, answer: Answer) -> Archived:
     )
 
 
-def _etag(answer: Answer) -> str:
+def _etag(answer: Response) -> str:
     return str(answer["ETag"]).strip('"')
 
 

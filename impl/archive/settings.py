@@ -56,9 +56,9 @@ class ArchiveSettings(msgspec.Struct, frozen=True):
       in write-back mode are throttled.
     - `evict_above_bytes`: when a node's parts exceed this, it evicts the least recently used ones that the archive is
       certain to have; 0 disables eviction.
-    - `request_life_s`: the time after which a request to the archive can certainly have no effect any more. S3 refuses
+    - `request_lifetime_s`: the time after which a request to the archive can no longer take effect. S3 refuses
       one that was signed more than 15 minutes ago.
-    - `ships_at_once`: how many objects one node ships concurrently.
+    - `ship_concurrency`: how many objects one node ships concurrently.
     - `refused_again_s`: the interval at which objects are retried that the archive refuses while it accepts others.
     """
 
@@ -71,8 +71,8 @@ class ArchiveSettings(msgspec.Struct, frozen=True):
     lag_bytes_max: int = 4 * GIB
     lag_s_max: float = 3600.0
     evict_above_bytes: int = 0
-    request_life_s: float = 900.0
-    ships_at_once: int = 8
+    request_lifetime_s: float = 900.0
+    ship_concurrency: int = 8
     refused_again_s: float = 600.0
 
     def mode_of(self, path: str) -> Mode:
@@ -149,8 +149,8 @@ def read_archive(section: Section) -> ArchiveSettings:
         lag_bytes_max=section.integer("lag_bytes_max", usual.lag_bytes_max, low=1, high=2**50),
         lag_s_max=section.number("lag_s_max", usual.lag_s_max, above=0.0),
         evict_above_bytes=section.integer("evict_above_bytes", usual.evict_above_bytes, low=0, high=2**60),
-        request_life_s=section.number("request_life_s", usual.request_life_s, above=0.0),
-        ships_at_once=section.integer("ships_at_once", usual.ships_at_once, low=1, high=256),
+        request_lifetime_s=section.number("request_lifetime_s", usual.request_lifetime_s, above=0.0),
+        ship_concurrency=section.integer("ship_concurrency", usual.ship_concurrency, low=1, high=256),
         refused_again_s=section.number("refused_again_s", usual.refused_again_s, above=0.0),
     )
 

@@ -183,7 +183,7 @@ class Tree:
             return
         with self._writing(note.key):
             directory, stem = self._at(note.key)
-            about = self._found_or_rotten(note.key)
+            about = self._found_or_corrupt(note.key)
             named = about is not None and any(part.token == note.token for part in about.parts)
             for name in _names(directory):
                 if is_left(name, stem, None if named else note.token):
@@ -211,7 +211,7 @@ class Tree:
     def drop(self, key: str, parts: Sequence[Part]) -> None:
         """Delete those of the parts that the object does not name."""
         with self._writing(key):
-            about = self._found_or_rotten(key)
+            about = self._found_or_corrupt(key)
             named = set() if about is None else {part.token for part in about.parts}
             self._unlink(key, [part for part in parts if part.token not in named])
 
@@ -219,7 +219,7 @@ class Tree:
         """Create or replace the object. Raises ArchiveChanged if the condition does not hold."""
         key = about.key
         with self._writing(key):
-            found = self._found_or_rotten(key)
+            found = self._found_or_corrupt(key)
             _check(key, found, condition)
             if not all(self._file(key, part).exists() for part in about.parts):
                 raise ArchiveChanged(f"the upload of {key!r} was aborted")
@@ -237,7 +237,7 @@ class Tree:
     def delete(self, key: str, if_match: str | None) -> None:
         """Delete the object if it exists. Raises ArchiveChanged if it has another etag."""
         with self._writing(key):
-            found = self._found_or_rotten(key)
+            found = self._found_or_corrupt(key)
             _check(key, found, Condition(if_match))
             directory, stem = self._at(key)
             parts = () if found is None else found.parts
@@ -362,7 +362,7 @@ class Tree:
             raise ArchiveCorrupted(f"what the archive keeps about {key} has rotted; write it anew")
         return msgspec.json.decode(encoded, type=About)
 
-    def _found_or_rotten(self, key: str) -> About | None:
+    def _found_or_corrupt(self, key: str) -> About | None:
         """Like `_found`, but None also if the metadata is corrupted: such an object may be replaced and deleted like
         any other.
         """

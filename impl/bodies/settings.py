@@ -1,4 +1,7 @@
-"""The section `bodies` of the configuration: which paths are replicated, and which coded (docs/operate/erasure-coding.md)."""
+"""The section `bodies` of the configuration: which paths are replicated, and which coded.
+
+See docs/operate/erasure-coding.md.
+"""
 
 from typing import Final
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from impl.bodies import codec
 from impl.bodies.backends import BACKENDS, Bytes
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 from impl.model import Code, PartRef
 
 MAGIC: Final = b"amberio-shard/1\n"
@@ -87,29 +87,32 @@ def seal_of(name: str, chunks: Iterable[bytes]) -> str:
 
 
 def parse(name: str, file: bytes, *, is_verified: bool = False) -> Shard:
-    """The shard in a file with this name. Raises BadBytes if a single bit is wrong, unless it `is_verified` already."""
+    """The shard in a file with this name.
+
+    Raises ChecksumMismatch if a single bit is wrong, unless it `is_verified` already.
+    """
     if (found := named(name)) is None:
-        raise BadBytes(f"{name[:200]!r} is not the name of a shard")
+        raise ChecksumMismatch(f"{name[:200]!r} is not the name of a shard")
     stripe, index = found
     first = len(_start(name))
     last = first + _DIGEST_BYTES * code_of(stripe).width
     shard = Shard(stripe, index, file[first:last], memoryview(file)[last + _DIGEST_BYTES :])
     if not is_verified and not (file.startswith(shard.chunks()[0]) and _matches(shard)):
-        raise BadBytes(f"the shard {name} does not match its digest")
+        raise ChecksumMismatch(f"the shard {name} does not match its digest")
     return shard
 
 
 def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
-    """The wanted shards of a stripe, from others that suffice. Raises BadBytes if they are not the writer's."""
+    """The wanted shards of a stripe, from others that suffice. Raises ChecksumMismatch if they are not the writer's."""
     stripe, _, digests, _ = next(iter(sources))
     known = {shard.number: shard.content for shard in sources}
     if any(shard.digests != digests for shard in sources):
-        raise BadBytes(f"the shards {sorted(known)} of {stripe_name(stripe)} are not of one writing")
+        raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} are not of one writing")
     if known.keys() >= set(wanted):
         return [Shard(stripe, at, digests, known[at]) for at in wanted]
     shards = [Shard(stripe, at, digests, each) for at, each in codec.rebuild(code_of(stripe), known, wanted).items()]
     if not all(shard.number in known or _matches(shard) for shard in shards):
-        raise BadBytes(f"the shards {sorted(known)} of {stripe_name(stripe)} do not decode to what was written")
+        raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} do not decode to what was written")
     return shards
 
 

@@ -29,7 +29,7 @@ def lag(session: Session) -> None:
     if not lags:
         raise CommandError("this cluster has no archive; see docs/operate/archive.md")
     rows = [
-        (node, of.pending, size(of.pending_bytes), f"{of.oldest_s:.0f} s", of.set_aside, of.trouble)
+        (node, of.pending, size(of.pending_bytes), f"{of.oldest_s:.0f} s", of.quarantined, of.trouble)
         for node, of in lags.items()
     ]
     session.show(lags, table(("node", "waiting", "size", "oldest", "refused", "trouble"), rows))

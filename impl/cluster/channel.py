@@ -25,7 +25,7 @@ HANDSHAKE_S: Final = 2.0
 RECONNECT_FIRST_S: Final = 0.02
 RECONNECT_MOST_S: Final = 1.0
 
-OnAnswer = Callable[[Frame | AmberioError], None]
+OnResponse = Callable[[Frame | AmberioError], None]
 
 log = structlog.get_logger(__name__)
 
@@ -39,28 +39,28 @@ class Channel:
         self._name = name
         self._endpoint = endpoint
         self._link: Link | None = None
-        self._life = 0
+        self._disk_generation = 0
         self._incarnation = 0
         self._lost: asyncio.Event = asyncio.Event()
         self._is_back: asyncio.Event = asyncio.Event()
-        self._pending: dict[int, tuple[float, OnAnswer]] = {}
+        self._pending: dict[int, tuple[float, OnResponse]] = {}
         self._taken_bytes = 0
         self._last_id = 0
         self._asked_s = 0.0
         self.fault = "it was not dialled yet"
         self.has_refused = False
 
-    def ask(self, kind: Kind, payload: bytes, deadline_s: float, on_answer: OnAnswer) -> int | None:
-        """Send a request and return its id. If it cannot be sent, pass the error to `on_answer` and return None."""
+    def ask(self, kind: Kind, payload: bytes, deadline_s: float, on_response: OnResponse) -> int | None:
+        """Send a request and return its id. If it cannot be sent, pass the error to `on_response` and return None."""
         link = self._link
         if link is None:
-            on_answer(PeerError(f"{self._node} cannot be reached at {self._address[0]}:{self._address[1]}"))
+            on_response(PeerError(f"{self._node} cannot be reached at {self._address[0]}:{self._address[1]}"))
             return None
         if len(self._pending) >= PENDING_MAX:
-            on_answer(Overloaded(f"{len(self._pending)} questions to {self._node} wait for an answer already"))
+            on_response(Overloaded(f"{len(self._pending)} questions to {self._node} wait for an answer already"))
             return None
         request_id = self._next_id()
-        self._pending[request_id] = (deadline_s, on_answer)
+        self._pending[request_id] = (deadline_s, on_response)
         if link.received_s >= self._asked_s:
             self._asked_s = self._endpoint.clock.monotonic_s()
         if kind is not Kind.PUT_PART:
@@ -148,14 +148,17 @@ class Channel:
         if self._link is None:
             self._is_back.set()
 
-    def leave_earlier(self, life: int) -> None:
+    def leave_earlier(self, disk_generation: int) -> None:
         """Hang up if the link was opened in an earlier life of the node."""
-        if self._link is not None and self._life < life:
-            self._link.close(f"it was in its life {self._life}, and is in its life {life}")
+        if self._link is not None and self._disk_generation < disk_generation:
+            self._link.close(f"it was in its life {self._disk_generation}, and is in its life {disk_generation}")
 
     def leave_if_older(self, other: "Channel") -> None:
         """Hang up if another channel has reached a later process of the node. A power cut closes no connections."""
-        if self._link is not None and (self._life, self._incarnation) < (other._life, other._incarnation):
+        if self._link is not None and (self._disk_generation, self._incarnation) < (
+            other._disk_generation,
+            other._incarnation,
+        ):
             self._link.close("it has restarted")
 
     def distrust(self, reason: str) -> None:
@@ -209,7 +212,7 @@ class Channel:
             self._node,
             self._name,
             own.incarnation,
-            endpoint.lives.own,
+            endpoint.disk_generations.own,
             nonce,
             endpoint.epoch,
             own.settings,
@@ -219,9 +222,9 @@ class Channel:
             async with asyncio.timeout(HANDSHAKE_S):
                 await endpoint.network.dial(lambda: dialled, *self._address)
                 answer, seals = await dialled.done
-                endpoint.lives.admit(self._node, answer.life)
-                if endpoint.lives.must_record(self._node, answer.life):
-                    await endpoint.lives.learn(self._node, answer.life)
+                endpoint.disk_generations.admit(self._node, answer.disk_generation)
+                if endpoint.disk_generations.must_record(self._node, answer.disk_generation):
+                    await endpoint.disk_generations.learn(self._node, answer.disk_generation)
                 if dialled.transport.is_closing():
                     # the finished handshake got the close event, so the link would never see it
                     raise PeerError("it closed the connection right after the handshake")
@@ -230,7 +233,7 @@ class Channel:
             raise
         link = Link(endpoint, self._received, self._gone, seals)
         self._lost = asyncio.Event()
-        self._link, self._life, self._incarnation = link, answer.life, answer.incarnation
+        self._link, self._disk_generation, self._incarnation = link, answer.disk_generation, answer.incarnation
         dialled.confirm(seals)
         dialled.transport.set_protocol(link)
         link.opened(dialled.transport, dialled.leftover)
@@ -253,13 +256,13 @@ class Channel:
 
     def _fail_all(self, reason: str) -> None:
         pending, self._pending = self._pending, {}
-        for _, on_answer in pending.values():
-            self._answer(on_answer, PeerError(f"the connection to {self._node} is gone: {reason}"))
+        for _, on_response in pending.values():
+            self._answer(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
 
-    def _answer(self, on_answer: OnAnswer, answer: Frame | AmberioError) -> None:
+    def _answer(self, on_response: OnResponse, answer: Frame | AmberioError) -> None:
         """Pass on an answer or error; a caller that fails on it must not keep others from theirs."""
         try:
-            on_answer(answer)
+            on_response(answer)
         except Exception:
             log.exception("an answer could not be processed", peer=self._node, channel=self._name)
 

@@ -16,7 +16,7 @@ from impl import metrics
 from impl.environment import Clock
 from impl.protocol.retention import QuorumTime, quorum_time
 
-READING_LIFE_S: Final = 10.0
+READING_LIFETIME_S: Final = 10.0
 """For how long the time in a ping counts towards the quorum's."""
 LOG_ABOVE_S: Final = 60.0
 LOG_EVERY_S: Final = 60.0
@@ -66,7 +66,7 @@ class Clocks(Collector):
         others_ms = [
             time_ms + int((now_s - read_s) * 1000)
             for time_ms, read_s in self._readings.values()
-            if now_s - read_s <= READING_LIFE_S
+            if now_s - read_s <= READING_LIFETIME_S
         ]
         return quorum_time(self._clock.now_ms(), others_ms, len(self._others) + 1)
 

@@ -7,7 +7,7 @@ from impl.cluster.handshake import Dialling, Hello, LinkRefused, Seals
 from impl.cluster.wire import record
 from impl.errors import PeerError
 
-ANSWER_BYTES_MAX: Final = 8192
+RESPONSE_BYTES_MAX: Final = 8192
 
 
 class Dialled(asyncio.Protocol):
@@ -35,8 +35,8 @@ class Dialled(asyncio.Protocol):
             return
         head, end, leftover = self.leftover.partition(b"\r\n\r\n")
         if not end:
-            if len(self.leftover) > ANSWER_BYTES_MAX:
-                self.done.set_exception(PeerError(f"its answer has no end after {ANSWER_BYTES_MAX} bytes"))
+            if len(self.leftover) > RESPONSE_BYTES_MAX:
+                self.done.set_exception(PeerError(f"its answer has no end after {RESPONSE_BYTES_MAX} bytes"))
             return
         self.leftover = leftover
         try:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from impl.cluster.disk_generations import Lives
+from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
@@ -20,7 +20,7 @@ class Endpoint:
         self,
         identity: NodeIdentity,
         secret: Secret,
-        lives: Lives,
+        disk_generations: DiskGenerations,
         liveness: Liveness,
         *,
         clock: Clock,
@@ -31,7 +31,7 @@ class Endpoint:
         """`before_bytes` runs before each write to a link, so that trace events are written first."""
         self.identity = identity
         self.secret = secret
-        self.lives = lives
+        self.disk_generations = disk_generations
         self.liveness = liveness
         self.clock = clock
         self.random = random

@@ -33,10 +33,12 @@ DETAIL: Final = b"x-amberio-refusal-detail"
 DETAIL_MAX: Final = 4000
 NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
-LIFE_MAX: Final = 2**32
+DISK_GENERATION_MAX: Final = 2**32
 """More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/disk_generations.py)."""
 
-Reason = Literal["version", "secret", "cluster", "name", "address", "settings", "life", "starting", "silence", "forged"]
+Reason = Literal[
+    "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"
+]
 """Why a link is refused or ended; the label of amberio_link_refusals_total."""
 REASONS: Final[tuple[Reason, ...]] = (
     "version",
@@ -45,7 +47,7 @@ REASONS: Final[tuple[Reason, ...]] = (
     "name",
     "address",
     "settings",
-    "life",
+    "disk_generation",
     "starting",
     "silence",
     "forged",
@@ -81,7 +83,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
     receiver: str
     channel: str
     incarnation: int
-    life: int
+    disk_generation: int
     nonce: str
     epoch: int = 0
     settings: dict[str, str] = {}
@@ -140,7 +142,7 @@ class Greeting(msgspec.Struct, frozen=True):
 def greet(
     secret: Secret,
     own: NodeIdentity,
-    life: int,
+    disk_generation: int,
     nonce: str,
     members: Collection[str],
     headers: Mapping[bytes, bytes],
@@ -159,7 +161,7 @@ def greet(
     hello = _decoded(received)
     # a node from a later epoch may have been added since
     _check(hello, own, (hello.sender,) if hello.epoch > epoch else members)
-    reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, life, nonce)
+    reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, disk_generation, nonce)
     answered = msgspec.json.encode(reply)
     head = f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()
     there, back = _seals(secret, received, answered)
@@ -205,7 +207,7 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
     if differing := differences(hello.settings, f"on {hello.sender}", own.settings, f"on {node_id}"):
         text = f"{hello.sender} and {node_id} differ in {', '.join(differing)}; give all nodes the same"
         raise LinkRefused("settings", text, "; ".join(differing.values()))
-    if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.life <= LIFE_MAX:
+    if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.disk_generation <= DISK_GENERATION_MAX:
         raise LinkRefused(
             "version", f"{node_id} does not understand the greeting of {hello.sender}; run one version everywhere"
         )

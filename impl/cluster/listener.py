@@ -1,7 +1,7 @@
 """Accepts the links that other nodes dial: who may open one, which are open, and what uninitialised nodes may ask.
 
-An uninitialised node does not know yet which life it is in (impl/node/startup/bootstrap.py). It runs only this part of the
-server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
+An uninitialised node does not know yet which life it is in (impl/node/startup/bootstrap.py). It runs only this part of
+the server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
 """
 
 import asyncio
@@ -39,14 +39,14 @@ class Upgraded(Protocol):
 
 @dataclass(frozen=True)
 class Dialler:
-    """The node that opened a link; `life` is 0 if it is uninitialised."""
+    """The node that opened a link; `disk_generation` is 0 if it is uninitialised."""
 
     node: str
     channel: str
-    life: int
+    disk_generation: int
 
 
-class Door:
+class PeerListener:
     """Takes over upgraded connections.
 
     Only `members`, the other nodes of the cluster, are admitted. `on_frame` gets the frames of initialised nodes; None
@@ -62,10 +62,10 @@ class Door:
         on_dialled: Callable[[str], None],
     ) -> None:
         self._endpoint = endpoint
-        self._lives = endpoint.lives
+        self._disk_generations = endpoint.disk_generations
         self._refusals = endpoint.refusals
         self._members = members
-        self._on_frame = on_frame or self.answer_uninitialised
+        self._on_frame = on_frame or self.respond_uninitialised
         self._is_uninitialised = on_frame is None
         self._on_dialled = on_dialled
         self._links: dict[Link, Dialler] = {}
@@ -78,7 +78,7 @@ class Door:
             epoch, epochs = self._endpoint.epoch, self._endpoint.epochs
             # one that was removed must be able to learn of that
             members = epochs.current.nodes() if epochs is not None and epoch else self._members
-            greeting = greet(secret, identity, self._lives.own, nonce, members, request.headers, epoch=epoch)
+            greeting = greet(secret, identity, self._disk_generations.own, nonce, members, request.headers, epoch=epoch)
             dialler = self._dialler(greeting)
         except LinkRefused as refused:
             self._refusals.add("refused a link", _address(transport), refused)
@@ -100,11 +100,11 @@ class Door:
         """The node that opened this link; None if the link is gone."""
         return self._links.get(link)
 
-    def hang_up_on_earlier(self, node: str, life: int) -> None:
+    def hang_up_on_earlier(self, node: str, disk_generation: int) -> None:
         """Close the links that a node opened in earlier lives."""
         for link, dialler in tuple(self._links.items()):
-            if dialler.node == node and dialler.life < life:
-                link.close(f"it is of life {dialler.life}, and {node} is in its life {life}")
+            if dialler.node == node and dialler.disk_generation < disk_generation:
+                link.close(f"it is of life {dialler.disk_generation}, and {node} is in its life {disk_generation}")
 
     def report_marks(self) -> None:
         """Report how far this node's disks have come to all nodes that count its votes, ahead of those (marks.py)."""
@@ -120,29 +120,31 @@ class Door:
         for task in self._opening:
             task.cancel()
 
-    def answer_uninitialised(self, link: Link, received: Frame) -> None:
+    def respond_uninitialised(self, link: Link, received: Frame) -> None:
         """Answer the requests that an uninitialised node may send."""
         kind, request_id, payload, _ = received
         if kind is Kind.PING:  # ignore its view of the cluster: it does not serve
             link.send(Kind.PONG, request_id, self._endpoint.liveness.pulse())
-        elif kind is Kind.ASK_LIFE:
-            node = wire.decode_ask_life(payload).node
-            life = wire.Life(
-                self._lives.of(node), dict(self._endpoint.liveness.marks_of(node)), not self._is_uninitialised
+        elif kind is Kind.ASK_DISK_GENERATION:
+            node = wire.decode_ask_disk_generation(payload).node
+            disk_generation = wire.DiskGeneration(
+                self._disk_generations.of(node),
+                dict(self._endpoint.liveness.marks_of(node)),
+                not self._is_uninitialised,
             )
-            link.send(Kind.LIFE, request_id, wire.encode(life))
+            link.send(Kind.DISK_GENERATION, request_id, wire.encode(disk_generation))
         else:
             raise wire.BadFrame(f"a {kind.name} of an uninitialised node")
 
     def _dialler(self, greeting: Greeting) -> Dialler:
         hello = greeting.hello
-        self._lives.admit(hello.sender, hello.life)
-        if hello.life and (self._is_uninitialised or not self._lives.own):
+        self._disk_generations.admit(hello.sender, hello.disk_generation)
+        if hello.disk_generation and (self._is_uninitialised or not self._disk_generations.own):
             raise LinkRefused(
                 "starting",
                 "this node is asking the others whether its disk is new; until it knows, it serves no requests",
             )
-        return Dialler(hello.sender, hello.channel, hello.life)
+        return Dialler(hello.sender, hello.channel, hello.disk_generation)
 
     async def _open_once_confirmed(
         self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport
@@ -154,11 +156,11 @@ class Door:
         try:
             async with asyncio.timeout(CONFIRM_S):
                 await confirming.done
-            if self._lives.must_record(dialler.node, dialler.life):
+            if self._disk_generations.must_record(dialler.node, dialler.disk_generation):
                 transport.pause_reading()
-                await self._lives.learn(dialler.node, dialler.life)
+                await self._disk_generations.learn(dialler.node, dialler.disk_generation)
                 transport.resume_reading()
-            self._lives.admit(dialler.node, dialler.life)
+            self._disk_generations.admit(dialler.node, dialler.disk_generation)
         except TimeoutError:
             silence = LinkRefused(
                 "silence", f"it greeted as {dialler.node} and did not show that it has the session's key"
@@ -178,7 +180,7 @@ class Door:
                 transport.abort()
 
     def _open(self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport) -> None:
-        on_frame = self._on_frame if dialler.life else self.answer_uninitialised
+        on_frame = self._on_frame if dialler.disk_generation else self.respond_uninitialised
         link = Link(self._endpoint, on_frame, self._lost, confirming.seals)
         # a node keeps one connection for each channel, so an earlier one is half open, and nothing else would close it
         for earlier, kept in tuple(self._links.items()):
@@ -187,7 +189,7 @@ class Door:
         self._links[link] = dialler
         transport.set_protocol(link)
         link.opened(transport, confirming.leftover)
-        if dialler.life or not self._lives.own:
+        if dialler.disk_generation or not self._disk_generations.own:
             self._on_dialled(dialler.node)
 
     def _lost(self, link: Link, reason: str) -> None:

@@ -5,9 +5,10 @@ the first messages on a link. So even a node that was away knows more than an ol
 reported at once, ahead of all votes that rest on the same commit. Marks of other nodes are written to disk about once a
 second.
 
-A node asks the others whether its own disks are old copies before it does anything else (impl/node/startup/bootstrap.py). If
-none could answer then, it finds out here, and takes those disks out of service. So until enough other nodes have
-reported their marks it raises no mark, which would hide what they know, and claims no path.
+A node asks the others whether its own disks are old copies before it does anything else
+(impl/node/startup/bootstrap.py). If none could answer then, it finds out here, and takes those disks out of service. So
+until enough other nodes have reported their marks it raises no mark, which would hide what they know, and claims no
+path.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -28,7 +29,7 @@ class Kept(Protocol):
     """What a node's disks know of marks (impl/storage/interface.py)."""
 
     @property
-    def life(self) -> int: ...
+    def disk_generation(self) -> int: ...
     @property
     def is_restored(self) -> bool: ...
     @property
@@ -111,7 +112,7 @@ def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozens
     After a restore of the whole cluster, any mark from an earlier life counts too: the node that knows it was not
     restored with the others.
     """
-    past = first_mark(kept.life) if kept.is_restored else 0
+    past = first_mark(kept.disk_generation) if kept.is_restored else 0
     seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.marks}
     return frozenset(disk for disk, mark in kept.marks.items() if mark < seen[disk] or 0 < seen[disk] < past)
 

@@ -55,7 +55,7 @@ class Peers:
         self.nodes = tuple(addresses)
         self._identity = endpoint.identity
         self._clock = endpoint.clock
-        self._lives = endpoint.lives
+        self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
         self._liveness.on_news = self._ping_all
         self._control, self._bulk = _Channels("control", endpoint), _Channels("bulk", endpoint)
@@ -110,11 +110,11 @@ class Peers:
         """Send a request to one node, and wait for its answer."""
         reply: asyncio.Future[Reply | AmberioError] = asyncio.get_running_loop().create_future()
 
-        def on_answer(_: str, answer: Reply | AmberioError) -> None:
+        def on_response(_: str, answer: Reply | AmberioError) -> None:
             if not reply.done():  # the caller may have been cancelled meanwhile
                 reply.set_result(answer)
 
-        self.start((node,), request, timeout_s, on_answer)
+        self.start((node,), request, timeout_s, on_response)
         return await reply
 
     async def put_part(self, node: str, slot: int, digest: str, chunks: Sequence[bytes], timeout_s: float) -> None:
@@ -203,10 +203,12 @@ class Peers:
         """Send a call about moves or copies, and return its answer; raises PeerError."""
         return (await self._control[node].converse(Kind.CALL, payload, timeout_s))[2]
 
-    async def ask_life(self, node: str, timeout_s: float) -> wire.Life:
+    async def ask_disk_generation(self, node: str, timeout_s: float) -> wire.DiskGeneration:
         """The latest life of this node that another one knows, and the marks of its disks; raises PeerError."""
-        payload = wire.encode(wire.AskLife(self._identity.node_id))
-        return wire.decode_life((await self._control[node].converse(Kind.ASK_LIFE, payload, timeout_s))[2])
+        payload = wire.encode(wire.AskDiskGeneration(self._identity.node_id))
+        return wire.decode_disk_generation(
+            (await self._control[node].converse(Kind.ASK_DISK_GENERATION, payload, timeout_s))[2]
+        )
 
     def link_to(self, node: str) -> object:
         """An object that stays the same until the control link to a node ends; None if there is no link."""
@@ -216,25 +218,29 @@ class Peers:
         """Did the last attempt to reach a node fail at once, as if nothing listened there?"""
         return self._control[node].has_refused
 
-    async def meet(self, node: str, life: int, cause: str, slots: tuple[int, ...] | None, timeout_s: float) -> str:
+    async def meet(
+        self, node: str, disk_generation: int, cause: str, slots: tuple[int, ...] | None, timeout_s: float
+    ) -> str:
         """Introduce this node in its new life to another node.
 
         That node records the life durably, and drops messages from earlier ones. Returns the id of its trace event for
         it. Repeating it is harmless. Raises PeerError.
         """
-        payload = wire.encode(wire.Meet(self._identity.node_id, life, cause, slots))
-        return wire.decode_met((await self._control[node].converse(Kind.MEET, payload, timeout_s))[2]).event
+        payload = wire.encode(wire.FenceDisk(self._identity.node_id, disk_generation, cause, slots))
+        return wire.decode_disk_fenced(
+            (await self._control[node].converse(Kind.FENCE_DISK, payload, timeout_s))[2]
+        ).event
 
     async def known(self, node: str, request: wire.Known, timeout_s: float) -> wire.KnownPage:
         """A page of the paths that a node knows; raises PeerError."""
         answer = await self._bulk[node].converse(Kind.KNOWN, wire.encode(request), timeout_s)
         return wire.decode_known_page(answer[2])
 
-    def leave_earlier(self, node: str, life: int) -> None:
+    def leave_earlier(self, node: str, disk_generation: int) -> None:
         """Close the links to a node that were opened in earlier lives; pending requests fail."""
         for channels in (self._control, self._bulk):
             if node in channels:
-                channels[node].leave_earlier(life)
+                channels[node].leave_earlier(disk_generation)
 
     def dialled_by(self, node: str) -> None:
         """A node has dialled this one, so it is worth dialling back now."""
@@ -274,14 +280,14 @@ class Peers:
         payload = wire.encode(wire.Probed(probe.node))
         deadline_s = self._clock.monotonic_s() + VOUCH_S
 
-        def on_answer(answer: Frame | AmberioError) -> None:
+        def on_response(answer: Frame | AmberioError) -> None:
             if isinstance(answer, AmberioError) or answer[0] is not Kind.PROBED:
                 return
             if wire.decode_probed(answer[2]).is_reached:
                 self._liveness.vouched(probe.node)
 
         for other in probe.through:
-            self._control[other].ask(Kind.PROBE, payload, deadline_s, on_answer)
+            self._control[other].ask(Kind.PROBE, payload, deadline_s, on_response)
 
     async def _watch(self) -> None:
         """Time out requests, and detect silent connections."""
@@ -306,14 +312,14 @@ class Peers:
             for node, channel in self._bulk.items():
                 channel.leave_if_older(self._control[node])
         for probe in self._liveness.tick():
-            if self._lives.own:  # an uninitialised node does not ask others to probe
+            if self._disk_generations.own:  # an uninitialised node does not ask others to probe
                 self._ask_others(probe)
 
 
 def _replied(on_reply: OnReply, node: str, received: Frame | AmberioError) -> None:
     reply: Reply | AmberioError
     try:
-        reply = received if isinstance(received, AmberioError) else wire.decode_answer(received[2])
+        reply = received if isinstance(received, AmberioError) else wire.decode_response(received[2])
     except msgspec.DecodeError as error:
         reply = PeerError(f"{node} answered what cannot be read: {error}")
     on_reply(node, reply)

@@ -1,4 +1,4 @@
-"""The answering side of the links between nodes: handles each frame of an initialised node. How links open: listener.py."""
+"""The server side of peer links: handles each frame of an initialised node. How links open: listener.py."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
@@ -10,13 +10,13 @@ import structlog
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.link import Link
-from impl.cluster.listener import Door, Upgraded
+from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.wire import Frame, Kind
 from impl.errors import AmberioError, DigestMismatch, as_ours
 from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Refused, Reply, Request
 
-PARTS_AT_ONCE_MAX: Final = 4
+PART_CONCURRENCY: Final = 4
 """Parts of one link that may be in progress; beyond that, its socket is not read."""
 
 
@@ -57,29 +57,29 @@ class Dialling(Protocol):
     def nodes(self) -> Collection[str]: ...
     def dialled_by(self, node: str) -> None: ...
     async def probe(self, node: str) -> bool: ...
-    def leave_earlier(self, node: str, life: int) -> None: ...
+    def leave_earlier(self, node: str, disk_generation: int) -> None: ...
 
 
 class PeerServer:
     """Answers other nodes."""
 
     def __init__(self, endpoint: Endpoint, peers: Dialling, registers: Registers, parts: Parts) -> None:
-        self.on_meet: Callable[[str, str, tuple[int, ...] | None], str] = lambda node, cause, slots: ""
+        self.on_fence_disk: Callable[[str, str, tuple[int, ...] | None], str] = lambda node, cause, slots: ""
         self.on_behind: Callable[[str, str, Ballot], None] = lambda path, source, accepted: None
         self.on_recall: Callable[[str], None] = lambda path: None
         self.on_call: Callable[[bytes], Awaitable[bytes]]
         self.shards: Shards
-        self._lives = endpoint.lives
+        self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
         self._peers = peers
         self._registers = registers
         self._parts = parts
-        self._door = Door(endpoint, peers.nodes, self._received, peers.dialled_by)
+        self._door = PeerListener(endpoint, peers.nodes, self._received, peers.dialled_by)
         self._parts_under_way: dict[Link, int] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def upgrade(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
-        """Take the connection over; if the dialler is not a node of the cluster, refuse it and hang up (listener.py)."""
+        """Take the connection over; if the dialler is not a node of the cluster, refuse it and hang up."""
         self._door.upgrade(request, transport, leftover)
 
     @property
@@ -139,17 +139,19 @@ class PeerServer:
             self._begin(link, request_id, self._get(link, request_id, wire.decode_part(payload)))
         elif kind is Kind.KNOWN:
             self._begin(link, request_id, self._known(link, request_id, wire.decode_known(payload)))
-        elif kind is Kind.MEET:
-            meet, dialler = wire.decode_meet(payload), self._door.dialler(link)
-            if dialler is None or (meet.node, meet.life) != (dialler.node, dialler.life):
-                raise wire.BadFrame(f"a MEET of {meet.node} in life {meet.life}, which only that node may send")
+        elif kind is Kind.FENCE_DISK:
+            meet, dialler = wire.decode_fence_disk(payload), self._door.dialler(link)
+            if dialler is None or (meet.node, meet.disk_generation) != (dialler.node, dialler.disk_generation):
+                raise wire.BadFrame(
+                    f"a FENCE_DISK of {meet.node} in life {meet.disk_generation}, which only that node may send"
+                )
             self._begin(link, request_id, self._meet(link, request_id, meet))
         elif kind is Kind.CALL:
             self._begin(link, request_id, self._call(link, request_id, self.on_call, payload))
         elif kind is Kind.SHARDS:
             self._begin(link, request_id, self._call(link, request_id, self.shards.serve, payload))
-        elif kind is Kind.ASK_LIFE:
-            self._door.answer_uninitialised(link, received)
+        elif kind is Kind.ASK_DISK_GENERATION:
+            self._door.respond_uninitialised(link, received)
         else:
             raise wire.BadFrame(f"a {kind.name} that answers nothing")
 
@@ -162,7 +164,7 @@ class PeerServer:
             answer(self._registers.failure(as_ours(error)))
 
     def _answer(self, link: Link, request_id: int, reply: Reply) -> None:
-        link.send(Kind.ANSWER, request_id, wire.encode(reply))
+        link.send(Kind.RESPONSE, request_id, wire.encode(reply))
 
     async def _call(
         self, link: Link, request_id: int, serve: Callable[[bytes], Awaitable[bytes]], payload: bytes
@@ -191,12 +193,16 @@ class PeerServer:
     async def _known(self, link: Link, request_id: int, request: wire.Known) -> None:
         link.send(Kind.KNOWN_PAGE, request_id, wire.encode(await self._registers.known(request)))
 
-    async def _meet(self, link: Link, request_id: int, meet: wire.Meet) -> None:
+    async def _meet(self, link: Link, request_id: int, meet: wire.FenceDisk) -> None:
         """A node has begun a new life: record it durably, drop the links of earlier lives, then confirm."""
-        await self._lives.learn(meet.node, meet.life)
-        self._door.hang_up_on_earlier(meet.node, meet.life)
-        self._peers.leave_earlier(meet.node, meet.life)
-        link.send(Kind.MET, request_id, wire.encode(wire.Met(self.on_meet(meet.node, meet.cause, meet.slots))))
+        await self._disk_generations.learn(meet.node, meet.disk_generation)
+        self._door.hang_up_on_earlier(meet.node, meet.disk_generation)
+        self._peers.leave_earlier(meet.node, meet.disk_generation)
+        link.send(
+            Kind.DISK_FENCED,
+            request_id,
+            wire.encode(wire.DiskFenced(self.on_fence_disk(meet.node, meet.cause, meet.slots))),
+        )
 
     async def _put(self, link: Link, request_id: int, header: wire.PartHeader, chunks: list[bytes]) -> None:
         try:
@@ -228,8 +234,8 @@ class PeerServer:
         now = before + more
         if now:
             self._parts_under_way[link] = now
-        if (before >= PARTS_AT_ONCE_MAX) != (now >= PARTS_AT_ONCE_MAX):
-            link.pause_receiving(now >= PARTS_AT_ONCE_MAX)
+        if (before >= PART_CONCURRENCY) != (now >= PART_CONCURRENCY):
+            link.pause_receiving(now >= PART_CONCURRENCY)
 
     def _begin(self, link: Link, request_id: int, work: Coroutine[Any, Any, None]) -> None:
         async def guarded() -> None:

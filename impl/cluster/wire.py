@@ -34,7 +34,7 @@ class Kind(IntEnum):
     """The kind of a frame; the comment is the type of its payload."""
 
     ASK = 1  # Prepare | Accept | Read
-    ANSWER = 2  # State | Refusal | Failure
+    RESPONSE = 2  # State | Refusal | Failure
     SCAN = 3  # Scan
     ROWS = 4  # Rows
     PUT_PART = 5  # PartHeader, then the part's bytes
@@ -53,10 +53,10 @@ class Kind(IntEnum):
     PROBED = 18  # Probed
     BEHIND = 30  # Behind
     NOTED = 31  # Nothing: answers BEHIND
-    ASK_LIFE = 32  # AskLife
-    LIFE = 33  # Life
-    MEET = 34  # Meet
-    MET = 35  # Met
+    ASK_DISK_GENERATION = 32  # AskDiskGeneration
+    DISK_GENERATION = 33  # DiskGeneration
+    FENCE_DISK = 34  # FenceDisk
+    DISK_FENCED = 35  # DiskFenced
     KNOWN = 36  # Known
     KNOWN_PAGE = 37  # KnownPage
     REFUSED = 38  # Refused; no answer
@@ -175,35 +175,35 @@ class Probed(msgspec.Struct, frozen=True, array_like=True):
     is_reached: bool = False
 
 
-class AskLife(msgspec.Struct, frozen=True, array_like=True):
+class AskDiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     """Request the latest known life of this node."""
 
     node: str
 
 
-class Life(msgspec.Struct, frozen=True, array_like=True):
+class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     """The latest known life, 0 if there is none; and the marks of the node's disks (marks.py)."""
 
-    life: int
+    disk_generation: int
     marks: dict[str, int] = {}
     is_serving: bool = False
     """Whether the node that answers has finished its start, so that its settings are the cluster's."""
 
 
-class Meet(msgspec.Struct, frozen=True, array_like=True):
+class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
     """A node introduces itself in its new life; the receiver drops messages from earlier ones.
 
     `cause` is the sender's trace event for it. `slots` are the slots that were lost, None for all that it had.
     """
 
     node: str
-    life: int
+    disk_generation: int
     cause: str
     slots: tuple[int, ...] | None
 
 
-class Met(msgspec.Struct, frozen=True, array_like=True):
-    """Confirms a MEET once it is durable; `event` is the receiver's trace event for it."""
+class DiskFenced(msgspec.Struct, frozen=True, array_like=True):
+    """Confirms a FENCE_DISK once it is durable; `event` is the receiver's trace event for it."""
 
     event: str
 
@@ -234,7 +234,7 @@ class KnownPage(msgspec.Struct, frozen=True, array_like=True):
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
-decode_answer: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
+decode_response: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
 decode_path: Final = msgspec.msgpack.Decoder(str).decode
 decode_scan: Final = msgspec.msgpack.Decoder(Scan).decode
 decode_at: Final = msgspec.msgpack.Decoder(At).decode
@@ -252,12 +252,12 @@ decode_archived: Final = msgspec.msgpack.Decoder(Archived).decode
 decode_refused: Final = msgspec.msgpack.Decoder(Refused).decode
 decode_pulse: Final = msgspec.msgpack.Decoder(Pulse).decode
 decode_probed: Final = msgspec.msgpack.Decoder(Probed).decode
-decode_ask_life: Final = msgspec.msgpack.Decoder(AskLife).decode
-decode_life: Final = msgspec.msgpack.Decoder(Life).decode
-decode_meet: Final = msgspec.msgpack.Decoder(Meet).decode
+decode_ask_disk_generation: Final = msgspec.msgpack.Decoder(AskDiskGeneration).decode
+decode_disk_generation: Final = msgspec.msgpack.Decoder(DiskGeneration).decode
+decode_fence_disk: Final = msgspec.msgpack.Decoder(FenceDisk).decode
 decode_known: Final = msgspec.msgpack.Decoder(Known).decode
 decode_known_page: Final = msgspec.msgpack.Decoder(KnownPage).decode
-decode_met: Final = msgspec.msgpack.Decoder(Met).decode
+decode_disk_fenced: Final = msgspec.msgpack.Decoder(DiskFenced).decode
 
 Frame = tuple[Kind, int, bytes, list[bytes]]
 """Kind, request id, payload, and the chunks of the part that followed (empty for most kinds)."""

@@ -32,7 +32,7 @@ AGREED: Final[Mapping[str, Callable[[Settings], object]]] = {
     "archive.key_prefix": lambda settings: settings.archive.key_prefix,
     "archive.mode": lambda settings: settings.archive.mode,
     "archive.rules": lambda settings: [f"{rule.prefix}: {rule.mode}" for rule in settings.archive.rules],
-    "archive.request_life_s": lambda settings: float(settings.archive.request_life_s),
+    "archive.request_lifetime_s": lambda settings: float(settings.archive.request_lifetime_s),
     # a node that does not expect bodies to be in the archive alone would overwrite them there
     "archive.evict_above_bytes": lambda settings: "above 0" if settings.archive.evict_above_bytes else 0,
     "init_scan.enabled": lambda settings: settings.init_scan.enabled,

@@ -32,7 +32,7 @@ class VolumeSettings(msgspec.Struct, frozen=True):
     tls: PeerTlsSettings | None = None
     chap: tuple[ChapAccount, ...] = ()
     cache_bytes: int = 128 * 1024 * 1024
-    patience_s: float = 30.0
+    timeout_s: float = 30.0
     collect_every_s: float = 3600.0
     trace_file: Path | None = None
 
@@ -45,7 +45,7 @@ def read_volumes(section: Section, served: Collection[str]) -> VolumeSettings:
         tls=_read_tls(section.section("tls")) if section.has("tls") else None,
         chap=tuple(map(_read_account, section.sections("chap"))),
         cache_bytes=section.integer("cache_bytes", usual.cache_bytes, low=0, high=2**50),
-        patience_s=section.number("patience_s", usual.patience_s, above=0.0),
+        timeout_s=section.number("timeout_s", usual.timeout_s, above=0.0),
         collect_every_s=section.number("collect_every_s", usual.collect_every_s, above=0.0),
         trace_file=section.path("trace_file", ""),
     )

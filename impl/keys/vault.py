@@ -14,8 +14,8 @@ import msgspec
 from impl.errors import KeyUnavailable, NoSuchMasterKey
 from impl.keys.settings import VaultSettings
 
-REQUESTS_AT_ONCE: Final = 16
-ANSWER_BYTES_MAX: Final = 64 * 1024
+REQUEST_CONCURRENCY: Final = 16
+RESPONSE_BYTES_MAX: Final = 64 * 1024
 _KEY_BYTES: Final = 32
 
 
@@ -24,7 +24,7 @@ class _Key(msgspec.Struct):
     ciphertext: str = ""
 
 
-class _Answer(msgspec.Struct):
+class _Response(msgspec.Struct):
     key: _Key = msgspec.field(name="data", default_factory=_Key)
     errors: list[str] = []
 
@@ -36,10 +36,10 @@ class Vault:
         import urllib3  # late: most nodes need no HTTP client
 
         self._settings = settings
-        self._threads = ThreadPoolExecutor(REQUESTS_AT_ONCE, "vault")
+        self._threads = ThreadPoolExecutor(REQUEST_CONCURRENCY, "vault")
         self._failures = (urllib3.exceptions.HTTPError, OSError, ValueError, msgspec.DecodeError)
         self._http = urllib3.PoolManager(
-            maxsize=REQUESTS_AT_ONCE,
+            maxsize=REQUEST_CONCURRENCY,
             timeout=settings.timeout_s,
             retries=False,
             ca_certs=None if settings.ca_file is None else str(settings.ca_file),
@@ -69,10 +69,10 @@ class Vault:
         text = f"Vault answered {target} with {status}: {' '.join(' '.join(answer.errors).split())[:200]}"
         raise NoSuchMasterKey(text) if status == 400 else KeyUnavailable(text)
 
-    def _post(self, target: str, fields: dict[str, str]) -> tuple[int, _Answer]:
+    def _post(self, target: str, fields: dict[str, str]) -> tuple[int, _Response]:
         settings = self._settings
         token = settings.token_file.read_text(encoding="ascii").strip() if settings.token_file else settings.token
         headers = {"X-Vault-Token": token} | ({"X-Vault-Namespace": settings.namespace} if settings.namespace else {})
         url = f"{settings.address}/v1/{settings.mount}/{target}"
         with self._http.request("POST", url, json=fields, headers=headers, preload_content=False) as response:
-            return response.status, msgspec.json.decode(response.read(ANSWER_BYTES_MAX), type=_Answer)
+            return response.status, msgspec.json.decode(response.read(RESPONSE_BYTES_MAX), type=_Response)

@@ -24,7 +24,7 @@ from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.pager import Layout
 
 FETCH_BYTES: Final = 4 * 1024 * 1024
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
@@ -53,7 +53,7 @@ class Hot:
         self._thread = ThreadPoolExecutor(1, "hot tier")
         self._must_erase = False
 
-    async def run(self, call: Callable[[Engine], Answer]) -> Answer:
+    async def run(self, call: Callable[[Engine], T]) -> T:
         """Call a function of the engine, which is recovered first if need be. Raises NotReady if the disk fails."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
 
@@ -73,7 +73,7 @@ class Hot:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
-    def _on_thread(self, call: Callable[[Engine], Answer]) -> Answer:
+    def _on_thread(self, call: Callable[[Engine], T]) -> T:
         try:
             return call(self.engine or self._open())
         except (Corrupt, OSError) as error:

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from impl.errors import BadBytes, BodyCutShort, LogUnavailable, OutcomeUnknown, RequestTimeout, TooLarge
+from impl.errors import BodyCutShort, ChecksumMismatch, LogUnavailable, OutcomeUnknown, RequestTimeout, TooLarge
 from impl.logtier import heads
 from impl.logtier.reports import Rehydrated, Restored
 from impl.logtier.reseeding import ERA
@@ -90,7 +90,7 @@ class Objects:
         return Stored(None, tuple(parts), size_bytes, f"{whole}-{len(parts)}")
 
     async def body(self, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-        """The bytes [start, end) of a body in parts, each verified. Raises BadBytes."""
+        """The bytes [start, end) of a body in parts, each verified. Raises ChecksumMismatch."""
         offset = 0
         for part in head.parts:
             first, last = max(start - offset, 0), min(end - offset, part.size_bytes)
@@ -99,10 +99,10 @@ class Objects:
             offset += part.size_bytes
 
     async def part(self, part: PartRef) -> bytes:
-        """The bytes of a part that a head names. Raises BadBytes."""
+        """The bytes of a part that a head names. Raises ChecksumMismatch."""
         row = await self.tier.read(heads.key_of(part), await self.tier.at_least(self.tier.cold.manifest.floor))
         if row is None or await asyncio.to_thread(_sha256, row.value) != part.digest:
-            raise BadBytes(f"part {part.digest} is missing from the log and its archive, or is not intact")
+            raise ChecksumMismatch(f"part {part.digest} is missing from the log and its archive, or is not intact")
         return row.value
 
     async def heads(self, prefix: str, after: str | None, at: int, page: int) -> AsyncGenerator[tuple[str, Head], None]:

@@ -135,7 +135,7 @@ class LogService:
         async def rest() -> None:
             await self.tier.around.clock.sleep(max(rest_s, FAILED_REST_S) if task.is_due else rest_s)
 
-        task = BackgroundTask(f"log {name}", look, rest, rests_first=False)
+        task = BackgroundTask(f"log {name}", look, rest, waits_first=False)
         return task
 
     async def _measure_lag(self) -> None:

@@ -44,7 +44,7 @@ class LogSettings(msgspec.Struct, frozen=True):
     lease_s: float = 10.0
     ship_every_s: float = 5.0
     segment_bytes: int = 6 * MIB  # with its last entry and its index, one PUT
-    ships_at_once: int = 4
+    ship_concurrency: int = 4
     trim_after_s: float = 60.0
     fanout: int = 8
     retention_s: float = 7 * 86400.0
@@ -66,7 +66,7 @@ class LogSettings(msgspec.Struct, frozen=True):
         """Why a cluster of so many nodes cannot use this log; None if it can."""
         if self.backend != "file" or members <= 1:
             return None
-        return f"log.backend is file, which {members} nodes cannot share; first change it to server (docs/operate/log-tier.md)"
+        return f"log.backend is file, which {members} nodes cannot share; use server (docs/operate/log-tier.md)"
 
     def decides(self, path: str) -> bool:
         """Does the log decide this path? It has a bucket's objects, its own register, and its uploads."""
@@ -120,7 +120,7 @@ def read_log(root: Section, storage: Section, archive: ArchiveSettings, nodes: t
         lease_s=seconds("lease_s"),
         ship_every_s=seconds("ship_every_s"),
         segment_bytes=section.integer("segment_bytes", usual.segment_bytes, low=1024, high=256 * MIB),
-        ships_at_once=section.integer("ships_at_once", usual.ships_at_once, low=1, high=16),
+        ship_concurrency=section.integer("ship_concurrency", usual.ship_concurrency, low=1, high=16),
         trim_after_s=seconds("trim_after_s"),
         fanout=section.integer("fanout", usual.fanout, low=2, high=64),
         retention_s=seconds("retention_s"),

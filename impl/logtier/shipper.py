@@ -114,15 +114,15 @@ class Shipper:
     def _seal(self, engine: Engine, hwm: int, last: int) -> list[list[Row]]:
         """The next segments. They end at `last`, so that none straddles the low-water mark."""
         segments: list[list[Row]] = []
-        room_bytes = 0
+        free_bytes = 0
         for row in engine.entries(hwm, last) if engine.state.purged <= hwm else ():  # else there is a newer term
-            if room_bytes <= 0:
-                if len(segments) == self._settings.ships_at_once:
+            if free_bytes <= 0:
+                if len(segments) == self._settings.ship_concurrency:
                     break
                 segments.append([])
-                room_bytes = self._settings.segment_bytes
+                free_bytes = self._settings.segment_bytes
             segments[-1].append(row)
-            room_bytes -= size_of(row)
+            free_bytes -= size_of(row)
         return segments
 
     async def _upload(self, writer: Writer, segments: Sequence[list[Row]]) -> None:

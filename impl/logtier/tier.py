@@ -33,7 +33,7 @@ BACKOFF_S: Final = 0.002
 FULL_REST_S: Final = 0.1
 WAIT_S: Final = 1.0
 """How long a subscription waits for an entry before it asks the log again."""
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class Tier:
         except BaseException:
             trace.emit("GiveUp", request=request)
             raise
-        trace.emit("Answer", request=request, seq=seq)
+        trace.emit("Respond", request=request, seq=seq)
         return seq
 
     async def at_least(self, seq: int, lag_s: float | None = None) -> int:
@@ -146,7 +146,7 @@ class Tier:
         await self._keep(page.rows, purged)
         return page
 
-    async def update(self, key: str, decide: Callable[[Row | None], tuple[bytes | None, Answer]]) -> tuple[int, Answer]:
+    async def update(self, key: str, decide: Callable[[Row | None], tuple[bytes | None, T]]) -> tuple[int, T]:
         """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and an answer.
 
         It may be called several times. Returns its last answer, and the sequence number at which that took effect.
@@ -250,7 +250,7 @@ class Tier:
         rows = [merged[key] for key in sorted(merged)]
         return Scanned(rows[:limit], bool(ends) or len(rows) > limit), purged
 
-    async def _from_hot(self, at: int, look: Callable[[Engine], Answer]) -> tuple[Answer, int]:
+    async def _from_hot(self, at: int, look: Callable[[Engine], T]) -> tuple[T, int]:
         """What `look` finds, and up to where the hot tier was purged at that instant."""
         found, state = await self.hot.run(lambda engine: (look(engine), engine.state))
         if state.applied < at:

@@ -29,7 +29,7 @@ class Timing(msgspec.Struct, frozen=True):
     """Timeouts in seconds. An attempt waits `step_s` for each quorum, a request `request_s` in all.
 
     Once a quorum has answered but disagrees, the remaining replicas have `last_s` to settle it: one of them may hang,
-    and a retry costs less than waiting to find out. A client's write that is older than `attempt_life_s` may have
+    and a retry costs less than waiting to find out. A client's write that is older than `attempt_lifetime_s` may have
     outlived a tombstone that recorded its retry (impl/protocol/write_ids.py).
     """
 
@@ -39,4 +39,4 @@ class Timing(msgspec.Struct, frozen=True):
     part_s: float = 20.0
     backoff_first_s: float = 0.004
     backoff_most_s: float = 0.2
-    attempt_life_s: float = 86_400.0
+    attempt_lifetime_s: float = 86_400.0

@@ -20,7 +20,7 @@ class Local:
         self._parts = parts
 
     async def register(self, slot: int, path: str) -> Register:
-        """The register of a path; virgin if this node has no record of it."""
+        """The register of a path; unpromised if this node has no record of it."""
         return await self._store.read(path)
 
     async def live_heads(self, prefix: str) -> AsyncIterator[tuple[str, Head]]:

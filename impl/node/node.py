@@ -8,7 +8,7 @@ import msgspec
 
 from impl.client import ARRIVAL
 from impl.environment import Clock, Random
-from impl.errors import BadBytes, InvalidArgument, NeverWritten, NotReady, Overloaded
+from impl.errors import ChecksumMismatch, InvalidArgument, NeverWritten, NotReady, Overloaded
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -167,7 +167,7 @@ class Node:
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
         """Make a body durable in the path's slot, for `write` to refer to; a small body is only returned."""
-        self.check_room(path)
+        self.check_free_space(path)
         slot, group = self._locate(path)
         return await self._uploads.store(body, slot, group, inline_bytes_max, path)
 
@@ -209,13 +209,13 @@ class Node:
     async def await_log_shipped(self) -> None:
         """Wait until the archive has all entries of the log so far, if there is a log. Raises NotReady."""
 
-    def check_room(self, path: str) -> None:
+    def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
 
         Deletes free space, and so they are never refused.
         """
         if self._tiering is not None:
-            self._tiering.check_room(path)
+            self._tiering.check_free_space(path)
 
     async def write(
         self,
@@ -229,7 +229,7 @@ class Node:
         versioned: bool = False,
     ) -> Written:
         """Write an object whose body is already durable in the path's slot; as a new version if `versioned`."""
-        self.check_room(path)  # not after `_bring_back`, whose own write may fill the backlog at every attempt
+        self.check_free_space(path)  # not after `_bring_back`, whose own write may fill the backlog at every attempt
         change = Change(
             operation="put",
             write_id=write_id or self._random.token(),
@@ -324,7 +324,7 @@ class Node:
         try:
             for ref in replicated(stored.parts):
                 await self._uploads.spread_again(*self._locate(path), ref, source)
-        except BadBytes as error:
+        except ChecksumMismatch as error:
             raise NotReady("the part was evicted while it was being stored; upload it again") from error
 
     async def await_archive(self, path: str, head: Head) -> None:
@@ -389,7 +389,7 @@ class Node:
         """Bring a path's body back to the disks of its replicas; returns its size in bytes.
 
         On return, a write quorum has stored each part that the head names, with its digest verified. Raises
-        NeverWritten, BadBytes if there is no intact copy, NoQuorum, DiskFull, Overloaded.
+        NeverWritten, ChecksumMismatch if there is no intact copy, NoQuorum, DiskFull, Overloaded.
         """
         restored = None
         for _ in range(BRING_BACK_ATTEMPTS):

@@ -69,7 +69,7 @@ def on_prepare(register: Register, request: Prepare) -> Step:
         was_generation=register.generation,
     )
     promised = Register(
-        request.ballot, register.accepted, register.head, register.archived, register.is_settled, register.set_aside
+        request.ballot, register.accepted, register.head, register.archived, register.is_finalized, register.quarantined
     )
     return _taken(register, promised, promise)
 
@@ -116,10 +116,10 @@ def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
         was_generation=register.generation,
     )
     promised = max(register.promised, found.accepted)
-    return _taken(register, Register(promised, found.accepted, head, register.archived, register.is_settled), adopt)
+    return _taken(register, Register(promised, found.accepted, head, register.archived, register.is_finalized), adopt)
 
 
-def is_virgin(register: Register) -> bool:
+def is_unpromised(register: Register) -> bool:
     """Was nothing ever promised here? Then the register's lowest ballot may be claimed."""
     return not register.promised
 
@@ -138,7 +138,7 @@ def on_claim(
     `ballot` is the register's lowest, so nothing can be below it, and no prepare is needed. This check ensures that it
     is used only once, as the acceptance is durable before any other replica sees the proposal.
     """
-    if not is_virgin(register):
+    if not is_unpromised(register):
         return Step(register, False, None)
     claim = events.Claim(
         path=path,
@@ -157,7 +157,7 @@ def on_claim(
 
 def accepted_register(register: Register, ballot: Ballot, head: Head | None, following: Ballot) -> Register:
     """The register right after accepting; shared by Accept and Claim."""
-    return Register(max(ballot, following), ballot, head, register.archived, register.is_settled)
+    return Register(max(ballot, following), ballot, head, register.archived, register.is_finalized)
 
 
 def on_read(register: Register, request: Read) -> events.Report:

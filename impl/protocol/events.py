@@ -88,7 +88,7 @@ class Restart(Event, frozen=True, tag="Restart", kw_only=True):
     deleted: bool
     versions: VersionIds
     archived: Count
-    settled: bool
+    finalized: bool
 
 
 class Prepare(Event, frozen=True, tag="Prepare", kw_only=True):
@@ -151,7 +151,7 @@ class Collect(Found, frozen=True, tag="Collect", kw_only=True):
     read: str
     counted: NodeIds
     was_archived: Count
-    was_settled: bool
+    was_finalized: bool
     is_tiered: bool
 
 
@@ -175,7 +175,7 @@ class Lose(OfAllPaths, frozen=True, tag="Lose", kw_only=True):
     """This node begins a new life on an empty disk."""
 
 
-class Meet(OfAllPaths, frozen=True, tag="Meet", kw_only=True):
+class FenceDisk(OfAllPaths, frozen=True, tag="FenceDisk", kw_only=True):
     """Another node, `of`, lost its disk, and this one discards the replies it had received from it."""
 
     of: NodeId
@@ -188,7 +188,7 @@ class Gather(OfAllPaths, frozen=True, tag="Gather", kw_only=True):
     counted: NodeIds
 
 
-class Tell(OfAllPaths, frozen=True, tag="Tell", kw_only=True):
+class Notify(OfAllPaths, frozen=True, tag="Notify", kw_only=True):
     """This node begins to report what it has to a node that gathers."""
 
     read: str
@@ -353,7 +353,7 @@ class Recall(Event, frozen=True, tag="Recall", kw_only=True):
     waited_ms: Count
 
 
-class Look(Event, frozen=True, tag="Look", kw_only=True):
+class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     """A node that knows the head, chosen at `accepted`, checks what the archive holds.
 
     `found_generation` is 0 for an object that this cluster did not write.
@@ -371,7 +371,7 @@ class Ship(Event, frozen=True, tag="Ship", kw_only=True):
     """The node sends the head to the archive, to replace what it found there: a put, or a delete for a deleted head.
 
     `condition` is what the archive must check: that the object has `condition_etag`, or that there is none. `waited_ms`
-    is how long ago the node began to read the head; after `request_life_ms`, no request may be alive.
+    is how long ago the node began to read the head; after `request_lifetime_ms`, no request may be alive.
     """
 
     generation: Count
@@ -382,7 +382,7 @@ class Ship(Event, frozen=True, tag="Ship", kw_only=True):
     condition: Literal["etag_is", "absent", "none"]
     condition_etag: str | None
     waited_ms: Count
-    request_life_ms: Count
+    request_lifetime_ms: Count
 
 
 class Shipped(Event, frozen=True, tag="Shipped", kw_only=True):
@@ -395,7 +395,7 @@ class Kept(Event, frozen=True, kw_only=True):
     """What a replica had recorded about the archive; common to all events that change or use that record."""
 
     was_archived: Count
-    was_settled: bool
+    was_finalized: bool
 
 
 class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
@@ -403,23 +403,24 @@ class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
 
     is_durable = True
     generation: Count
-    by: Literal["ship", "look", "told"]
-    is_settled: bool
+    by: Literal["ship", "probe", "learned"]
+    is_finalized: bool
 
 
-class Settle(Kept, frozen=True, tag="Settle", kw_only=True):
+class Finalize(Kept, frozen=True, tag="Finalize", kw_only=True):
     """No request of an older generation is alive any more, and the archive still holds this one.
 
-    `waited_ms` is how long this had been recorded when the archive was checked; it must be at least `request_life_ms`.
+    `waited_ms` is how long this had been recorded when the archive was checked; it must be at least
+    `request_lifetime_ms`.
     """
 
     is_durable = True
     generation: Count
     waited_ms: Count
-    request_life_ms: Count
+    request_lifetime_ms: Count
 
 
-class Doubt(Kept, frozen=True, tag="Doubt", kw_only=True):
+class Invalidate(Kept, frozen=True, tag="Invalidate", kw_only=True):
     """The archive does not hold what was recorded: it has to be shipped again."""
 
     is_durable = True
@@ -436,7 +437,7 @@ class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
     was_generation: Count
 
 
-class Answer(Event, frozen=True, tag="Answer", kw_only=True):
+class Respond(Event, frozen=True, tag="Respond", kw_only=True):
     """The client of a write-through gets its answer: the archive holds its generation, or a newer one."""
 
     generation: Count
@@ -511,7 +512,7 @@ class List(msgspec.Struct, frozen=True, tag_field="event", tag="List", kw_only=T
     items: tuple[Item, ...]
 
 
-OF_REQUESTS: Final = (Propose, Acknowledge, Read, List, Answer)
+OF_REQUESTS: Final = (Propose, Acknowledge, Read, List, Respond)
 """The events that answers to clients rest on."""
 
 TraceEvent = (
@@ -531,23 +532,23 @@ TraceEvent = (
     | Collect
     | Floor
     | Lose
-    | Meet
+    | FenceDisk
     | Gather
-    | Tell
+    | Notify
     | Rejoin
     | Back
     | Enter
     | Receive
     | Copy
     | Drop
-    | Look
+    | Probe
     | Ship
     | Shipped
     | Confirm
-    | Settle
-    | Doubt
+    | Finalize
+    | Invalidate
     | Evict
-    | Answer
+    | Respond
     | Guard
     | Scan
     | List

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-MARKS_OF_A_LIFE: Final = 2**40
+WATERMARKS_PER_DISK: Final = 2**40
 
 
-def first_mark(life: int) -> int:
+def first_mark(disk_generation: int) -> int:
     """The mark with which an empty disk begins this life; it is above all marks of earlier ones."""
-    return (life - 1) * MARKS_OF_A_LIFE
+    return (disk_generation - 1) * WATERMARKS_PER_DISK

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.errors import InvalidArgument, MembershipConflict
-from impl.model import VIRGIN, Ballot, Head, Register, ReplicaSet, joint
+from impl.model import UNPROMISED, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known, traced
 from impl.protocol.messages import State
@@ -61,7 +61,7 @@ class Pace(msgspec.Struct, frozen=True):
 
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
-    """The cluster in one epoch. `factor` and `write_quorum` are what is wanted; it `is_settled` once all that holds.
+    """The cluster in one epoch. `factor` and `write_quorum` are what is wanted; it `is_finalized` once all that holds.
 
     During a move there is a `target`, and `move` is the epoch in which it began. `unclaimed` are the slots that their
     first preferred replica has left.
@@ -75,7 +75,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
     target: Placement | None = None
     move: int = 0
     unclaimed: tuple[int, ...] = ()
-    is_settled: bool = True
+    is_finalized: bool = True
     pace: Pace = Pace()
 
     def nodes(self, *states: MemberState) -> tuple[str, ...]:
@@ -169,7 +169,7 @@ def wanting(now: Membership, members: Sequence[Member], factor: int, write_quoru
     wanted = replace(now, members=merged, factor=factor, write_quorum=write_quorum)
     if wanted == now:
         return now
-    wanted = replace(wanted, target=None, move=0, is_settled=False)
+    wanted = replace(wanted, target=None, move=0, is_finalized=False)
     _check(wanted)
     return wanted
 
@@ -189,7 +189,7 @@ def goal(now: Membership) -> Table:
 
 
 def advanced(now: Membership) -> Membership:
-    """The membership with the next move begun (spec: Begin), or settled if the slots are at their goal."""
+    """The membership with the next move begun (spec: Begin), or finalized if the slots are at their goal."""
     assert now.target is None, "one move at a time"
     states = {member.node: member.state for member in now.members}
     table = tuple(_towards(old, new, states) for old, new in zip(now.table(now.placement), goal(now), strict=True))
@@ -199,7 +199,7 @@ def advanced(now: Membership) -> Membership:
         return replace(now, target=target, move=now.epoch + 1)
     kept = {*now.nodes("active"), *(node for nodes in table for node in nodes)}
     members = tuple(each if each.node in kept else replace(each, state="removed") for each in now.members)
-    return replace(now, members=members, is_settled=True)
+    return replace(now, members=members, is_finalized=True)
 
 
 def repairing(now: Membership, absent: Collection[str]) -> Membership | None:
@@ -258,12 +258,12 @@ def on_copy(register: Register, floor: Register, path: str, agreed: Agreed) -> S
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(Register(promised, ballot, head, register.archived, register.is_settled), True, copy)
+    return Step(Register(promised, ballot, head, register.archived, register.is_finalized), True, copy)
 
 
 def on_drop(register: Register, path: str) -> Step:
     """Delete a register of a slot that this node does not hold (spec: Drop). Its promise has moved with the slot."""
-    return Step(VIRGIN, True, events.Drop(path=path), forgets=True)
+    return Step(UNPROMISED, True, events.Drop(path=path), forgets=True)
 
 
 def _towards(old: tuple[str, ...], new: tuple[str, ...], states: Mapping[str, MemberState]) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ which is how the checker orders events of different nodes.
 
 import msgspec
 
-from impl.model import Ballot, Head, SetAside
+from impl.model import Ballot, Head, Quarantine
 
 
 class Prepare(msgspec.Struct, frozen=True, tag="prepare", array_like=True):
@@ -53,8 +53,8 @@ class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
     head: Head | None
     event: str = ""
     archived: int = 0
-    is_settled: bool = False
-    set_aside: SetAside | None = None
+    is_finalized: bool = False
+    quarantined: Quarantine | None = None
     is_granted: bool = False
 
 
@@ -82,7 +82,7 @@ class Archived(msgspec.Struct, frozen=True, array_like=True):
 
     path: str
     generation: int
-    is_settled: bool
+    is_finalized: bool
     event: str = ""
 
 
@@ -91,7 +91,7 @@ class Refused(msgspec.Struct, frozen=True, array_like=True):
 
     path: str
     generation: int
-    why: SetAside
+    why: Quarantine
 
 
 FAILURE_REASONS = ("disk_full", "io_error", "overloaded", "draining", "not_found", "behind")

@@ -11,7 +11,7 @@ import msgspec
 
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, QuorumSize, Register, ReplicaSet
-from impl.protocol.acceptor import is_virgin
+from impl.protocol.acceptor import is_unpromised
 from impl.protocol.change import Change, Result, apply
 from impl.protocol.messages import Failure, Refusal, Reply, State
 
@@ -102,7 +102,7 @@ class Proposal(msgspec.Struct, frozen=True):
 
 def may_claim(node: str, group: ReplicaSet, own: Register) -> bool:
     """May this node propose at the register's lowest ballot without a prepare? (spec: Claim)"""
-    return node == group.preferred and is_virgin(own)
+    return node == group.preferred and is_unpromised(own)
 
 
 def still_holds(lease: Lease, own: Register) -> bool:

@@ -1,13 +1,13 @@
 """What a node with an empty disk may conclude, and how it takes over what the others have. Pure; spec: Rejoin.
 
 Its promises and accepted heads are gone. So it must not vote before it has caught up with enough others, backed by
-their promises, to share a node with each quorum that it was in. `impl/node/startup/rejoiner.py` decides when to ask them.
-A single register whose row has rotted is recovered in the same way (`impl/node/maintenance/recoverer.py`).
+their promises, to share a node with each quorum that it was in. `impl/node/startup/rejoiner.py` decides when to ask
+them. A single register whose row has rotted is recovered in the same way (`impl/node/maintenance/recoverer.py`).
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from impl.model import VIRGIN, Ballot, Register, ReplicaSet, vacant
+from impl.model import UNPROMISED, Ballot, Register, ReplicaSet, vacant
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known
 from impl.protocol.messages import State
@@ -85,4 +85,4 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
 
 def on_recover(promised_round: int, ballot: Ballot, rejoin: Callable[[Register], Step]) -> Step:
     """Rejoin with a register whose row was lost, if the ballot is above any that may have been promised there."""
-    return rejoin(VIRGIN) if ballot.round > promised_round else Step(VIRGIN, False, None)
+    return rejoin(UNPROMISED) if ballot.round > promised_round else Step(UNPROMISED, False, None)

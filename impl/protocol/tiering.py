@@ -3,9 +3,9 @@
 For each path, the archive holds one object or none. Shipments are conditional: the archive must still hold what the
 sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition
 compares the ETag of its bytes. The same bytes may be written again, and then the condition of a delayed request may
-hold. So what is recorded as archived may be evicted only once no older request can be alive (`is_settled`): at once for
-a path's first generation, for others after a second look, one maximum request life later. A request's life begins when
-the head that it ships is read.
+hold. So what is recorded as archived may be evicted only once no older request can be alive (`is_finalized`): at once
+for a path's first generation, for others after a second look, one maximum request life later. A request's life begins
+when the head that it ships is read.
 """
 
 from typing import Final, Literal
@@ -13,7 +13,7 @@ from zlib import crc32
 
 import msgspec
 
-from impl.model import NULL_VERSION, STATE_START, Attributes, Head, Register, SetAside, attribute
+from impl.model import NULL_VERSION, STATE_START, Attributes, Head, Quarantine, Register, attribute
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 
@@ -80,73 +80,75 @@ def on_confirm(
     register: Register,
     path: str,
     generation: int,
-    by: Literal["ship", "look", "told"],
+    by: Literal["ship", "probe", "learned"],
     cause: str,
-    was_reported_settled: bool = False,
+    was_reported_finalized: bool = False,
 ) -> Step:
     """Record that the archive holds this generation, unless that is recorded already (spec: Confirm).
 
     Nothing is recorded where only a floor is left: the path is forgotten, and nothing would ever remove the record.
     """
-    is_settled = was_reported_settled or generation == 1  # nothing older than the first one was ever shipped
-    if register.is_floor or (generation, is_settled) <= (register.archived, register.is_settled):
+    is_finalized = was_reported_finalized or generation == 1  # nothing older than the first one was ever shipped
+    if register.is_floor or (generation, is_finalized) <= (register.archived, register.is_finalized):
         return Step(register, False, None)
     confirm = events.Confirm(
         path=path,
         cause=(cause,) if cause else (),
         generation=generation,
         by=by,
-        is_settled=is_settled,
+        is_finalized=is_finalized,
         was_archived=register.archived,
-        was_settled=register.is_settled,
+        was_finalized=register.is_finalized,
     )
-    set_aside = register.set_aside if generation < register.generation else None
-    confirmed = msgspec.structs.replace(register, archived=generation, is_settled=is_settled, set_aside=set_aside)
+    quarantined = register.quarantined if generation < register.generation else None
+    confirmed = msgspec.structs.replace(
+        register, archived=generation, is_finalized=is_finalized, quarantined=quarantined
+    )
     assert confirmed.archived >= register.archived, "only a doubt lowers what is on record"
     return Step(confirmed, True, confirm)
 
 
-def on_settle(
-    register: Register, path: str, generation: int, waited_s: float, request_life_s: float, cause: str
+def on_finalize(
+    register: Register, path: str, generation: int, waited_s: float, request_lifetime_s: float, cause: str
 ) -> Step:
-    """Record that no older request is alive, and that the archive still holds this generation (spec: Settle)."""
-    if register.archived != generation or register.is_settled:
+    """Record that no older request is alive, and that the archive still holds this generation (spec: Finalize)."""
+    if register.archived != generation or register.is_finalized:
         return Step(register, False, None)
-    settle = events.Settle(
+    settle = events.Finalize(
         path=path,
         cause=(cause,) if cause else (),
         generation=generation,
         waited_ms=min(int(waited_s * 1000), WAITED_MS_MAX),
-        request_life_ms=int(request_life_s * 1000),
+        request_lifetime_ms=int(request_lifetime_s * 1000),
         was_archived=register.archived,
-        was_settled=register.is_settled,
+        was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, is_settled=True), True, settle)
+    return Step(msgspec.structs.replace(register, is_finalized=True), True, settle)
 
 
-def on_doubt(register: Register, path: str, generation: int, cause: str) -> Step:
-    """Drop the record that the archive holds this generation, as it does not: it is shipped again (spec: Doubt)."""
+def on_invalidate(register: Register, path: str, generation: int, cause: str) -> Step:
+    """Drop the record that the archive holds this generation, as it does not: ship it again (spec: Invalidate)."""
     if register.archived != generation:
         return Step(register, False, None)
-    doubt = events.Doubt(
+    doubt = events.Invalidate(
         path=path,
         cause=(cause,) if cause else (),
         was_archived=register.archived,
-        was_settled=register.is_settled,
+        was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, archived=0, is_settled=False), True, doubt)
+    return Step(msgspec.structs.replace(register, archived=0, is_finalized=False), True, doubt)
 
 
-def on_set_aside(register: Register, generation: int, why: SetAside) -> Step:
+def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
     """Stop waiting for the archive to hold this head, which it refuses.
 
     Not an action of the spec: the head is not recorded as archived, so its parts are not evicted, nor its tombstone
     forgotten.
     """
     is_held = register.archived >= register.generation
-    if register.generation != generation or is_held or register.set_aside == why:
+    if register.generation != generation or is_held or register.quarantined == why:
         return Step(register, False, None)
-    return Step(msgspec.structs.replace(register, set_aside=why), True, None)
+    return Step(msgspec.structs.replace(register, quarantined=why), True, None)
 
 
 def may_evict(register: Register) -> bool:
@@ -156,7 +158,7 @@ def may_evict(register: Register) -> bool:
     """
     if register.head is None or register.head.version != NULL_VERSION:
         return False
-    return 0 < register.generation <= register.archived and register.is_settled
+    return 0 < register.generation <= register.archived and register.is_finalized
 
 
 def evict_after_ms(attributes: Attributes) -> int | None:

@@ -2,7 +2,7 @@
 
 No clock is involved: the minimum age of a tombstone is checked elsewhere, for people and their retries, and safety does
 not depend on it. The rule is that every replica was asked, and that none holds, or can still accept, anything older. If
-the path goes to the archive, its deletion must also be settled there (`tiering.py`).
+the path goes to the archive, its deletion must also be finalized there (`tiering.py`).
 """
 
 from collections.abc import Mapping
@@ -22,14 +22,14 @@ def is_forgettable(register: Register, is_tiered: bool) -> bool:
 
 
 def _may_forget_record(register: Register, is_tiered: bool) -> bool:
-    """Is the deletion settled in the archive, or is the path not archived? (spec: ForgetRecord of Tiering)
+    """Is the deletion finalized in the archive, or is the path not archived? (spec: ForgetRecord of Tiering)
 
     The record is forgotten with the tombstone, and then no node would ship the deletion again.
     """
     if not register.archived:
         return not is_tiered
     is_shipped = register.archived >= register.generation
-    return is_shipped and register.is_settled
+    return is_shipped and register.is_finalized
 
 
 def may_collect(accepted: Ballot, group: ReplicaSet, states: Mapping[str, State]) -> bool:
@@ -78,7 +78,7 @@ def on_collect(
         was_accepted=known(register.accepted),
         was_generation=register.generation,
         was_archived=register.archived,
-        was_settled=register.is_settled,
+        was_finalized=register.is_finalized,
         is_tiered=is_tiered,
     )
     assert register.head is None or not register.head.versions, "no version is ever forgotten"

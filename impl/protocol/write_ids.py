@@ -52,10 +52,10 @@ def remember(known: WriteIds | None, attempt: Attempt, at_ms: int) -> WriteIds:
     return WriteIds(kept, count, at_ms, known.checkpoint_ms)
 
 
-def check_attempt(attempt: Attempt | None, found: Head | None, now_ms: int, tombstone_life_s: float) -> None:
+def check_attempt(attempt: Attempt | None, found: Head | None, now_ms: int, tombstone_lifetime_s: float) -> None:
     """Raises OutcomeUnknown if another attempt of this write may have been applied, and `found` cannot replay it.
 
-    `tombstone_life_s` is the time after which a deleted path may be forgotten, together with its write ids.
+    `tombstone_lifetime_s` is the time after which a deleted path may be forgotten, together with its write ids.
     """
     if attempt is None or found is None or any(each.write_id == attempt.write_id for each in found.recent):
         return
@@ -68,7 +68,7 @@ def check_attempt(attempt: Attempt | None, found: Head | None, now_ms: int, tomb
     age_s = (now_ms - attempt.received_ms) / 1000
     # A time in the future comes from a wrong clock. It must not block the path, as only writes advance it.
     is_overtaken = attempt.received_ms <= known.complete_since_ms <= now_ms
-    may_be_collected = age_s > tombstone_life_s and found.generation > len(found.recent)
+    may_be_collected = age_s > tombstone_lifetime_s and found.generation > len(found.recent)
     if is_overtaken or may_be_collected:
         raise OutcomeUnknown(
             f"the request took {age_s:.1f} s, in which another attempt of it may have been applied and forgotten; "

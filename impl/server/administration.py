@@ -55,7 +55,7 @@ class Administration:
         directory = settings.audit.directory or settings.node(node.node_id).disks[0].path / "audit"
         self._log = AuditLog(directory, settings.audit.events_max)
         process.problems = lambda: [text for text in (self._log.trouble, *problems()) if text]
-        self.task = BackgroundTask("audit", self._log.flush, every(clock, AUDIT_EVERY_S), rests_first=True)
+        self.task = BackgroundTask("audit", self._log.flush, every(clock, AUDIT_EVERY_S), waits_first=True)
         audit = AuditAdmin(self._log, node.node_id, self.relay, clock)
         limits = LimitsAdmin(node, identities, self.relay, clock)
         nodes = NodesAdmin(node, running.healer, running.liveness, process, settings, clock)

@@ -16,7 +16,7 @@ from impl.errors import AmberioError, ConfigError, PeerError
 from impl.host.printable import brief
 
 TIMEOUT_S: Final = 5.0
-ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 def ask(
@@ -52,7 +52,7 @@ def _exchange(
 ) -> tuple[Mapping[str, str], int, bytes]:
     """Send one request, and return the answer's headers, status and body."""
     reply = http.request(method, url, body=body, headers=headers, preload_content=False, redirect=False)
-    content = reply.read(ANSWER_BYTES_MAX + 1)
+    content = reply.read(RESPONSE_BYTES_MAX + 1)
     reply.release_conn()
     return reply.headers, reply.status, content
 

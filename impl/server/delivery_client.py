@@ -19,23 +19,23 @@ if TYPE_CHECKING:
     from tornado.httpclient import AsyncHTTPClient
 
 CONNECT_S: Final = 5.0
-ANSWER_S: Final = 30.0
+RESPONSE_S: Final = 30.0
 BYTES_PER_S_MIN: Final = 64 * 1024
-"""A request has ANSWER_S, and the time that its body takes at this rate."""
+"""A request has RESPONSE_S, and the time that its body takes at this rate."""
 SMALL_BYTES: Final = 64 * 1024
 """A larger body is sent only once the store has accepted the headers."""
 REPLY_BYTES_MAX: Final = 1024 * 1024
 REQUESTS_MAX: Final = 256
 
 
-class RealCourier:
+class RealDeliveryClient:
     """Follows no redirects: only the operator chooses addresses. Libraries are loaded when a target is first used."""
 
     def __init__(self) -> None:
         self._appending = asyncio.Lock()
 
     async def notify(self, target: Target, message: bytes) -> None:
-        """See `Courier`."""
+        """See `DeliveryClient`."""
         if target.kind == "file" and target.path is not None:
             async with self._appending:
                 return await asyncio.to_thread(_append, target.path, message)
@@ -46,7 +46,7 @@ class RealCourier:
             raise TargetUnavailable(f"the webhook {target.name} answers {reply.status}")
 
     async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
-        """See `Courier`. The body is read twice, so that the signature covers it and the store checks it."""
+        """See `DeliveryClient`. The body is read twice, so that the signature covers it and the store checks it."""
         digest = hashlib.sha256()
         async with aclosing(body.pieces()) as pieces:
             async for piece in pieces:
@@ -77,7 +77,7 @@ class RealCourier:
                 expect_100_continue=body.size_bytes > SMALL_BYTES,
                 ssl_options=_tls(target.ca_file) if url.startswith("https:") else None,
                 connect_timeout=CONNECT_S,
-                request_timeout=ANSWER_S + body.size_bytes / BYTES_PER_S_MIN,
+                request_timeout=RESPONSE_S + body.size_bytes / BYTES_PER_S_MIN,
                 follow_redirects=False,
                 decompress_response=False,
                 raise_error=False,

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.api.membership import DRAIN, DrainAnswer, DrainRequest
+from impl.api.membership import DRAIN, DrainRequest, DrainResponse
 from impl.cluster.secret import Secret
 from impl.config.file import load
 from impl.config.tls import peer_context
@@ -26,9 +26,9 @@ def set_draining(config: Path, node_id: str, *, wanted: bool, wait_s: float, as_
     secret, clock = Secret(settings.auth.cluster_secret), RealClock()
     tls = peer_context(settings.peer_tls, is_server=False) if settings.peer_tls is not None else None
 
-    def request(method: str, body: bytes = b"") -> DrainAnswer:
+    def request(method: str, body: bytes = b"") -> DrainResponse:
         try:
-            return msgspec.json.decode(ask(address, method, DRAIN, secret, tls, body), type=DrainAnswer)
+            return msgspec.json.decode(ask(address, method, DRAIN, secret, tls, body), type=DrainResponse)
         except msgspec.DecodeError as error:
             raise ConfigError(f"{address} answered what cannot be read: {error}; check its version") from None
 
@@ -46,7 +46,7 @@ def set_draining(config: Path, node_id: str, *, wanted: bool, wait_s: float, as_
     return 1 if wanted and answer.requests else 0
 
 
-def _summary(answer: DrainAnswer) -> str:
+def _summary(answer: DrainResponse) -> str:
     if not answer.draining:
         return f"{answer.node_id}: gets work again"
     if answer.requests:

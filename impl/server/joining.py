@@ -26,7 +26,7 @@ AGAIN_S: Final = 0.5
 
 
 class SeedRegistry:
-    """The cluster's record, as fetched from one of its nodes; it was created long ago. See `impl/cluster/registry/interface.py`."""
+    """The cluster's record, as fetched from one of its nodes; it was created long ago."""
 
     def __init__(self, name: str, record: bytes) -> None:
         self.name = name

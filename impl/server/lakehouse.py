@@ -8,10 +8,10 @@ from prometheus_client import Metric
 
 from impl.access.auth import Verifier
 from impl.api.admin.sharing import SharingAdmin
-from impl.api.http.exchange import METHODS, Answer, Handler, Operation, Request
+from impl.api.http.exchange import METHODS, Handler, Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.api.iceberg import maintenance
-from impl.api.iceberg.errors import NotInstalled, error_answer
+from impl.api.iceberg.errors import NotInstalled, error_response
 from impl.api.sharing.registry import Registry
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
@@ -35,8 +35,8 @@ class Lakehouse:
         self._registry = Registry(catalog)
         self.admin = SharingAdmin(self._registry)
         rest = every(catalog.clock, maintenance.EVERY_S)
-        maintenance = BackgroundTask("tables", partial(maintenance.look, catalog, documents), rest, rests_first=True)
-        self.tasks = (maintenance,) if settings.catalog.enabled else ()
+        task = BackgroundTask("tables", partial(maintenance.look, catalog, documents), rest, waits_first=True)
+        self.tasks = (task,) if settings.catalog.enabled else ()
         self.routes = (
             _route("iceberg", "iceberg_other", self._iceberg if settings.catalog.enabled else partial(_off, "catalog")),
             _route(
@@ -67,8 +67,8 @@ class Lakehouse:
 
 
 def _off(section: str) -> Handler:
-    async def refuse(request: Request) -> Answer:
-        return error_answer(NoSuchRoute(f"this API is switched off on this node ({section}.enabled is false)"))
+    async def refuse(request: Request) -> Response:
+        return error_response(NoSuchRoute(f"this API is switched off on this node ({section}.enabled is false)"))
 
     return refuse
 
@@ -77,14 +77,14 @@ def _route(start: str, name: str, load: Callable[[], Handler]) -> Route:
     loaded: Handler | None = None
     loading = asyncio.Lock()
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> Response:
         nonlocal loaded
         async with loading:
             try:
                 if loaded is None:
                     loaded = await asyncio.to_thread(load)
             except ImportError as error:
-                return error_answer(NotInstalled(f"{error} on this server: pip install 'amberio[iceberg]'"))
+                return error_response(NotInstalled(f"{error} on this server: pip install 'amberio[iceberg]'"))
         return await loaded(request)
 
     return Route(f"(?:/_)?/{start}/v1/.*", dict.fromkeys(METHODS, Operation(name, handle)))

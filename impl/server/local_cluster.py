@@ -19,7 +19,7 @@ from impl.server.program import complain
 from impl.server.stopping import StopSignals
 
 HEALTH: Final = "/_/api/v1/healthz"
-ANSWER_S: Final = 2.0
+RESPONSE_S: Final = 2.0
 LOOKS_EVERY_S: Final = 0.1
 LAST_BYTES: Final = 4096
 _PR_SET_PDEATHSIG: Final = 1
@@ -143,7 +143,7 @@ async def _wait_until_all_serve(children: Sequence[Child]) -> Mapping[str, int]:
 def _status(address: Address) -> int | None:
     """The status of a node's health check; None if no node answers."""
     try:
-        answer = urllib3.request("GET", f"http://{address}{HEALTH}", timeout=ANSWER_S, retries=False)
+        answer = urllib3.request("GET", f"http://{address}{HEALTH}", timeout=RESPONSE_S, retries=False)
     except urllib3.exceptions.HTTPError:
         return None
     return answer.status if answer.headers.get("Server") == "amberio" else None

@@ -28,7 +28,7 @@ from impl.environment import Clock, RealClock
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
 from impl.node.cache.importer import no_bucket
-from impl.node.startup.opening import Doors
+from impl.node.startup.opening import Environment
 from impl.node.startup.running import Running
 from impl.node.startup.start import start_node
 from impl.server import archive_marker, peer_listener
@@ -76,9 +76,11 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     if settings.tls is not None and me.tls_bind_addr is not None:
         certificate = Certificate(tls_context(settings))
         reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
-    doors = Doors(receive=partial(receive, settings, me, start.shared), network=peer_listener.network(settings))
+    environment = Environment(
+        receive=partial(receive, settings, me, start.shared), network=peer_listener.network(settings)
+    )
     archive_marker.check(settings, me)
-    starting = start_node(settings, cluster, me.node_id, log, doors, may_migrate)
+    starting = start_node(settings, cluster, me.node_id, log, environment, may_migrate)
     node = await _unless(stop.leave, _with_remedy(starting, me, log))
     if node is None:
         return 0
@@ -124,7 +126,7 @@ async def _leave_service(
     services.apis.native.draining = node.liveness.draining = True
     if not node.failed.is_set() and limits.lame_duck_s:
         log.info("leaving service", lame_duck_s=limits.lame_duck_s)
-        listener.close_after_answers()
+        listener.close_after_responses()
         await first_of(stop.close, node.failed, timeout_s=limits.lame_duck_s)
     log.info("draining", drain_s=limits.drain_s)
     cut, _ = await asyncio.gather(listener.drain(limits.drain_s, stop.cut.is_set), services.drain(limits.drain_s))
@@ -140,9 +142,9 @@ def _beside(reloads: Reloads, keys: KeysFile, clock: Clock) -> tuple[BackgroundT
 
     memory = FreedMemory(clock)
     return (
-        BackgroundTask("reloading", reloads.reload, reloads.until_requested, rests_first=True),
-        BackgroundTask("keys", follow_keys, every(clock, LOOKS_EVERY_S), rests_first=True),
-        BackgroundTask("freed memory", memory.look, memory.rest, rests_first=True),
+        BackgroundTask("reloading", reloads.reload, reloads.until_requested, waits_first=True),
+        BackgroundTask("keys", follow_keys, every(clock, LOOKS_EVERY_S), waits_first=True),
+        BackgroundTask("freed memory", memory.look, memory.rest, waits_first=True),
     )
 
 

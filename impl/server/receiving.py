@@ -1,4 +1,4 @@
-"""The HTTP server of an uninitialised node, which does not know yet which life it is in (impl/node/startup/bootstrap.py)."""
+"""The HTTP server of an uninitialised node, which does not know its disk generation yet."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -38,7 +38,7 @@ from impl.node.startup.running import Running
 from impl.request_scope import DocumentBudget
 from impl.server.administration import Administration
 from impl.server.block import BlockServer
-from impl.server.delivery_client import RealCourier
+from impl.server.delivery_client import RealDeliveryClient
 from impl.server.extras import Extras
 from impl.server.lakehouse import Lakehouse
 from impl.server.process import NodeProcess
@@ -145,12 +145,12 @@ class Services:
         native = NativeApi(node.node, encryption, writers, quotas)
         self.apis = ClientApis(native, s3 if settings.s3.enabled else None, guard, admin_routes, lakehouse.routes)
 
-        node.run(s3.jobs(RealCourier()))
+        node.run(s3.jobs(RealDeliveryClient()))
         node.run(UploadMetrics(node, s3.upload_meter, clock))
         node.run(lakehouse)
         usage = ProcessMetrics(clock)
         node.collectors += (rotation, self.block.service, verifier.stages, usage, workers, self.extras.grpc_metrics)
-        measuring = BackgroundTask("loop delay", usage.measure_delay, every(clock, 0), rests_first=False)
+        measuring = BackgroundTask("loop delay", usage.measure_delay, every(clock, 0), waits_first=False)
         self.tasks = (measuring, rotation.task, self.admin.task, *self.block.service.tasks)
 
     async def drain(self, drain_s: float) -> None:

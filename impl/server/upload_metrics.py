@@ -28,7 +28,7 @@ class UploadMetrics:
     """A job for `Running.run`."""
 
     def __init__(self, running: Running, meter: UploadMeter, clock: Clock) -> None:
-        self.tasks = (BackgroundTask("counting uploads", self._look, self._rest, rests_first=True),)
+        self.tasks = (BackgroundTask("counting uploads", self._look, self._rest, waits_first=True),)
         self._running = running
         self._meter = meter
         self._clock = clock

@@ -13,38 +13,38 @@ from impl.model import Register
 class Backlog:
     """The backlog of one node: registers whose head the archive is not known to hold, and their size in bytes.
 
-    `set_aside` counts the registers whose head the archive refuses; the other totals leave them out.
+    `quarantined` counts the registers whose head the archive refuses; the other totals leave them out.
     """
 
     def __init__(self, is_tiered: Callable[[str], bool]) -> None:
         self.registers = 0
         self.size_bytes = 0
-        self.set_aside = 0
+        self.quarantined = 0
         self.grew = asyncio.Event()
         self._is_tiered = is_tiered
 
-    def load(self, registers: int, size_bytes: int, set_aside: int) -> None:
+    def load(self, registers: int, size_bytes: int, quarantined: int) -> None:
         """Add the totals of one disk, read when it is opened."""
-        self.set_aside += set_aside
+        self.quarantined += quarantined
         self.registers += registers
         self.size_bytes += size_bytes
         if registers:
             self.grew.set()
 
-    def lose(self, registers: int, size_bytes: int, set_aside: int) -> None:
+    def lose(self, registers: int, size_bytes: int, quarantined: int) -> None:
         """Subtract what this node has lost."""
-        self.load(-registers, -size_bytes, -set_aside)
+        self.load(-registers, -size_bytes, -quarantined)
 
-    def forget(self, unshipped_bytes: int | None, is_set_aside: bool) -> None:
+    def forget(self, unshipped_bytes: int | None, is_quarantined: bool) -> None:
         """Remove a lost register; `unshipped_bytes` is None if it was not waiting to be shipped."""
-        self.set_aside -= is_set_aside
+        self.quarantined -= is_quarantined
         if unshipped_bytes is not None:
             self.registers -= 1
             self.size_bytes -= unshipped_bytes
 
     def change(self, path: str, before: Register, after: Register) -> None:
         """Update the totals for a register that changed from `before` to `after`."""
-        self.set_aside += (after.set_aside is not None) - (before.set_aside is not None)
+        self.quarantined += (after.quarantined is not None) - (before.quarantined is not None)
         is_tiered = self._is_tiered(path)
         if before.head is not None and before.waits_for_archive(is_tiered):
             self.registers -= 1

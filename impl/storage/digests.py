@@ -13,7 +13,7 @@ import xxhash
 from impl.errors import NotReady
 from impl.model import Ballot
 
-ROWS_AT_ONCE: Final = 1000
+ROW_CONCURRENCY: Final = 1000
 _hash: Final = xxhash.xxh3_64_intdigest
 
 
@@ -69,6 +69,6 @@ def counted(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool] = l
     digests: dict[int, int] = {}
     for number, (slot, text) in enumerate(accepted):
         digests[slot] = digests.get(slot, 0) ^ _hash(text.encode())
-        if not number % ROWS_AT_ONCE and is_over():
+        if not number % ROW_CONCURRENCY and is_over():
             break
     return digests

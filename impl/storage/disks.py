@@ -29,7 +29,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.errors import AmberioError
-from impl.model import AcceptedPage, Ballot, Head, Register, Rows, SetAside, Unshipped, slot_of
+from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, slot_of
 from impl.protocol import events
 from impl.protocol.placement import deal
 from impl.storage.disk_generations import next_incarnation
@@ -39,7 +39,7 @@ from impl.storage.membership import Configured, Membership, judge, renewed
 from impl.storage.metrics import StoreMetrics
 from impl.storage.packed import unpacked
 from impl.storage.slotlets import Slotlet
-from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
+from impl.storage.steps import Committed, Decide, Done, Found, Recover, T
 from impl.storage.store import RegisterStore
 from impl.storage.walks import Checked, WithParts, together
 from impl.trace import Tracer
@@ -62,14 +62,14 @@ def join(
     known = [(store, claim) for store, claim in zip(stores, claims, strict=True) if store.disk not in membership.fresh]
     for store, claim in known:
         if (claim.disk, claim.listed) != (store.disk, membership.listed) and len(stores) > 1:
-            store.be(store.disk, membership.listed, is_settled=claim.is_settled)
+            store.be(store.disk, membership.listed, is_finalized=claim.is_finalized)
     for store, claim in known:
-        if not claim.is_settled:
-            store.be(store.disk, membership.listed, is_settled=True)
-    life = max(store.life for store in stores)
+        if not claim.is_finalized:
+            store.be(store.disk, membership.listed, is_finalized=True)
+    disk_generation = max(store.disk_generation for store in stores)
     for store in stores:
-        if 0 < store.life < life:
-            store.initialise(life, ())  # a crash came before all disks had recorded it
+        if 0 < store.disk_generation < disk_generation:
+            store.initialise(disk_generation, ())  # a crash came before all disks had recorded it
     disk_of_slot = dealt(node_id, membership, total_slots)
     directories = {disk: place.path for disk, place in zip(membership.disks, configured, strict=True)}
     paths = tuple(directories[disk] for disk in disk_of_slot)
@@ -84,7 +84,7 @@ def dealt(node_id: str, membership: Membership, total_slots: int) -> tuple[int, 
 
 
 class Disks(Collector):
-    """Implements `face.Store`, which documents it, for several disks.
+    """Implements `interface.Store`, which documents it, for several disks.
 
     `stores` is keyed by disk number; `disk_of_slot` has a disk number for each slot.
     """
@@ -98,11 +98,11 @@ class Disks(Collector):
         self.slots = {disk: disk_of_slot.count(disk) for disk in self._stores}
         self._membership = membership
         self.counted = max(store.counted for store in self._all)
-        self.life = max(store.life for store in self._all)
-        self.lives: Mapping[str, int] = {}
+        self.disk_generation = max(store.disk_generation for store in self._all)
+        self.disk_generations: Mapping[str, int] = {}
         for store in self._all:
-            self.lives = _latest(self.lives, store.lives)
-        self.incarnation = next_incarnation(self.counted, self.life)
+            self.disk_generations = _latest(self.disk_generations, store.disk_generations)
+        self.incarnation = next_incarnation(self.counted, self.disk_generation)
         self.failed = asyncio.Event()
         self.metrics: Collector = self
         self.digests = self
@@ -134,7 +134,7 @@ class Disks(Collector):
     def behind(self) -> frozenset[int]:
         return frozenset().union(*(store.behind for store in self._all))
 
-    def initialise(self, life: int, behind: Collection[int]) -> None:
+    def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
         """Begin this life, one disk after the other.
 
         After a crash between two disks, one is still empty. The node then begins yet another life, or the next start
@@ -142,26 +142,26 @@ class Disks(Collector):
         """
         listed = renewed(self._membership)
         for store in self._all:
-            store.initialise(life, [slot for slot in behind if self._by_slot[slot] is store], listed)
-        self.life = life
-        self.incarnation = next_incarnation(self.counted, life)
+            store.initialise(disk_generation, [slot for slot in behind if self._by_slot[slot] is store], listed)
+        self.disk_generation = disk_generation
+        self.incarnation = next_incarnation(self.counted, disk_generation)
         for store in self._all:
             store.incarnation = self.incarnation
 
-    async def learn(self, node: str, life: int) -> None:
+    async def learn(self, node: str, disk_generation: int) -> None:
         """Record the life of another node on all disks in service, as any one may be lost."""
-        await asyncio.gather(*(store.learn(node, life) for store in self._serving()))
-        self.lives = _latest(self.lives, {node: life})
+        await asyncio.gather(*(store.learn(node, disk_generation) for store in self._serving()))
+        self.disk_generations = _latest(self.disk_generations, {node: disk_generation})
 
     @property
     def is_restored(self) -> bool:
         return all(store.is_restored for store in self._all)
 
-    def be_restored(self, life: int) -> None:
+    def be_restored(self, disk_generation: int) -> None:
         """Begin this life with what is on the disks. After a crash between two of them, call it again."""
         for store in self._all:
-            store.be_restored(life)
-        self.life = life
+            store.be_restored(disk_generation)
+        self.disk_generation = disk_generation
 
     @property
     def marks(self) -> Mapping[int, int]:
@@ -271,7 +271,7 @@ class Disks(Collector):
     async def read(self, path: str) -> Register:
         return await self._store_of(path).read(path)
 
-    async def look(self, path: str, see: Callable[[Register], Answer]) -> Answer:
+    async def look(self, path: str, see: Callable[[Register], T]) -> T:
         return await self._store_of(path).look(path, see)
 
     def read_then(self, path: str, found: Found) -> None:
@@ -367,7 +367,7 @@ class Disks(Collector):
         merged = sorted((row for page in pages for row in page.registers), key=lambda row: row[0])
         return WithParts(
             [row for row in merged if end is None or row[0] <= end],
-            [row for page in pages for row in page.rotten],
+            [row for page in pages for row in page.corrupt],
             end,
         )
 
@@ -382,7 +382,7 @@ class Disks(Collector):
         """The next tombstones on all disks in service, each in one page only."""
         page = together(await asyncio.gather(*(store.tombstones(after, limit) for store in self._serving())))
         end = page.next_after
-        return Checked([row for row in page.intact if end is None or row.path <= end], page.rotten, end)
+        return Checked([row for row in page.intact if end is None or row.path <= end], page.corrupt, end)
 
     async def check_file(self, first: int, count: int) -> int:
         """Check pages of the databases of all disks in service; returns the most pages read from one of them."""
@@ -410,14 +410,14 @@ class Disks(Collector):
         pages = await asyncio.gather(*(store.unshipped(after, limit) for store in self._serving()))
         return sorted((each for page in pages for each in page), key=lambda each: (each.since_ms, each.path))[:limit]
 
-    async def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next paths on all disks in service whose heads the archive refuses, each with the reason."""
-        pages = await asyncio.gather(*(store.set_aside(after, limit) for store in self._serving()))
+        pages = await asyncio.gather(*(store.quarantined(after, limit) for store in self._serving()))
         return sorted((each for page in pages for each in page), key=lambda each: each[0])[:limit]
 
-    async def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
-        """The next paths on all disks in service whose archived generation is not settled."""
-        pages = await asyncio.gather(*(store.unsettled(after, limit) for store in self._serving()))
+    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        """The next paths on all disks in service whose archived generation is not finalized."""
+        pages = await asyncio.gather(*(store.unfinalized(after, limit) for store in self._serving()))
         return sorted(each for page in pages for each in page)[:limit]
 
     async def reserve_rounds(self, count: int) -> int:
@@ -444,5 +444,8 @@ class Disks(Collector):
         return [store for store in self._all if not store.is_failed]
 
 
-def _latest(lives: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
-    return {node: max(lives.get(node, 0), others.get(node, 0)) for node in sorted(lives.keys() | others.keys())}
+def _latest(disk_generations: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
+    return {
+        node: max(disk_generations.get(node, 0), others.get(node, 0))
+        for node in sorted(disk_generations.keys() | others.keys())
+    }

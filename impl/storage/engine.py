@@ -11,8 +11,8 @@ All methods block. Unless stated otherwise they raise only these:
 | error | meaning | what the store does |
 |---|---|---|
 | DiskFull | nothing was written | frees space and tries again, or refuses the steps |
-| RottenRows | these registers have changed since they were written | recovers them from other replicas |
-| RottenPages | the engine's own structures have rotted | calls `repair`, and tries once more |
+| CorruptRows | these registers have changed since they were written | recovers them from other replicas |
+| CorruptPages | the engine's own structures have rotted | calls `repair`, and tries once more |
 | InternalError | the disk failed; after a write, what it holds is unknown | after a commit, takes it out of service |
 """
 
@@ -24,10 +24,10 @@ import msgspec
 import structlog
 
 from impl.errors import AmberioError, InternalError, NothingWritten
-from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
+from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.storage.membership import Disk
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 Waiting = tuple[int, int, int]
 """The number of registers that wait to be shipped, their size in bytes, and the number of those set aside."""
 
@@ -62,7 +62,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
     """Counters to set; None removes one."""
     floors: Mapping[int, Register] = {}
     """Floors to set, by slot."""
-    lives: Mapping[str, int] | None = None
+    disk_generations: Mapping[str, int] | None = None
     """This and the following replace their part of `DiskState` as a whole, unless they are None."""
     behind: frozenset[int] | None = None
     disks: tuple[Disk, ...] | None = None
@@ -73,7 +73,7 @@ class DiskState(msgspec.Struct, frozen=True):
 
     numbers: Mapping[str, int] = {}
     floors: Mapping[int, Register] = {}
-    lives: Mapping[str, int] = {}
+    disk_generations: Mapping[str, int] = {}
     behind: frozenset[int] = frozenset()
     disks: tuple[Disk, ...] = ()
 
@@ -89,16 +89,16 @@ class DiskState(msgspec.Struct, frozen=True):
         return DiskState(
             numbers,
             {**self.floors, **batch.floors} if batch.floors else self.floors,
-            self.lives if batch.lives is None else batch.lives,
+            self.disk_generations if batch.disk_generations is None else batch.disk_generations,
             self.behind if batch.behind is None else batch.behind,
             self.disks if batch.disks is None else batch.disks,
         )
 
 
 class Scan(msgspec.Struct, frozen=True):
-    """The arguments of `face.Lists.scan`, and what bounds its answer.
+    """The arguments of `interface.Lists.scan`, and what bounds its answer.
 
-    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, rotten rows are left out. With
+    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
     `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads.
     """
 
@@ -122,7 +122,7 @@ class Loaded(msgspec.Struct, frozen=True, gc=False):
     size_bytes: int
 
 
-class RottenRow(msgspec.Struct, frozen=True):
+class CorruptRow(msgspec.Struct, frozen=True):
     """A row that has changed since it was written. Its contents may be wrong, and only serve to correct the totals.
 
     `is_path_right` is False if this path was never written here, so that the original path is unknown.
@@ -132,13 +132,13 @@ class RottenRow(msgspec.Struct, frozen=True):
     is_path_right: bool
     accepted: Ballot
     unshipped_bytes: int | None
-    is_set_aside: bool
+    is_quarantined: bool
 
 
-class RottenRows(Exception):
+class CorruptRows(Exception):
     """Rows that were read have rotted."""
 
-    def __init__(self, rows: Sequence[RottenRow]) -> None:
+    def __init__(self, rows: Sequence[CorruptRow]) -> None:
         super().__init__(f"{len(rows)} rows have rotted, among them that of {rows[0].path!r}")
         self.rows = tuple(rows)
 
@@ -147,25 +147,25 @@ class FilesRemoved(InternalError):
     """An open file was deleted or replaced. It can still be read and written, but the next start would not find it."""
 
 
-class RottenPages(InternalError):
+class CorruptPages(InternalError):
     """Something other than single rows has rotted; `Engine.repair` may help."""
 
 
 class View(Protocol):
     """Reads, for one thread. Each call sees all of a commit or nothing of it, and every commit that has returned.
 
-    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `face.Store` do.
+    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `interface.Store` do.
     """
 
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
         """The registers of those paths that have one, with bodies."""
         ...
 
-    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
         """The next `limit` rows after a path. With bodies, they are verified, and read past the engine's cache."""
         ...
 
-    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+    def tombstones(self, after: str, limit: int) -> list[Loaded | CorruptRow]:
         """Like `page`, but only tombstones. No other row is read."""
         ...
 
@@ -187,8 +187,8 @@ class View(Protocol):
     def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]: ...
     def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage: ...
     def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]: ...
-    def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]: ...
-    def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]: ...
+    def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]: ...
+    def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]: ...
     def imported_part(self, path: str, etag: str, part: int) -> str | None: ...
     def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]: ...
     def close(self) -> None: ...
@@ -256,7 +256,7 @@ class Engine(View, Protocol):
         ...
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        """Rebuild after RottenPages; returns the paths of lost registers. With `keep`, what has rotted is kept."""
+        """Rebuild after CorruptPages; returns the paths of lost registers. With `keep`, what has rotted is kept."""
         ...
 
     def abandon(self) -> None:
@@ -264,11 +264,11 @@ class Engine(View, Protocol):
         ...
 
 
-def unless_rotten(ask: Callable[[], Answer], repair: Callable[[], object]) -> Answer:
-    """Return the result of `ask`. If it needs a rotten page, call `repair` and try once more."""
+def unless_corrupt(ask: Callable[[], T], repair: Callable[[], object]) -> T:
+    """Return the result of `ask`. If it needs a corrupt page, call `repair` and try once more."""
     try:
         return ask()
-    except RottenPages:
+    except CorruptPages:
         repair()
     return ask()
 

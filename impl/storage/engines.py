@@ -1,4 +1,6 @@
-"""The engines to choose from with `storage.engine`, and how each is opened on a data directory (docs/internals/engines.md).
+"""The engines to choose from with `storage.engine`, and how each is opened on a data directory.
+
+See docs/internals/engines.md.
 
 A new engine adds a row to `ENGINES`, and its name to `impl/config/storage.py`.
 """

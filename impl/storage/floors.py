@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from impl.model import NO_BALLOT, VIRGIN, Register, vacant
+from impl.model import NO_BALLOT, UNPROMISED, Register, vacant
 
 
 def raised_floor(floor: Register, left: Register) -> Register:
@@ -15,6 +15,6 @@ def raised_floors(floors: Mapping[int, Register], left: Iterable[tuple[int, Regi
     """The new floors of the slots in `left`, each covering the registers that are given for it."""
     raised: dict[int, Register] = {}
     for slot, register in left:
-        floor = raised.get(slot) or floors.get(slot, VIRGIN)
+        floor = raised.get(slot) or floors.get(slot, UNPROMISED)
         raised[slot] = raised_floor(floor, register)
     return raised

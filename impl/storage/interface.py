@@ -7,8 +7,8 @@
 | `ReplicaState` | all of that, and what other replicas compare and take over | replica, healing |
 | `ArchiveQueue` | registers that the archive lacks, refuses, or may have lost | archivist |
 | `ImportedParts` | which parts cache a body that only the archive has | read-through |
-| `Upkeep` | which parts are in use, and whether rows and pages have rotted | garbage collection, scrubbing |
-| `LifeRecord` | which life the node is in, and what it lost with an earlier one | start, rejoining |
+| `Maintenance` | which parts are in use, and whether rows and pages have rotted | garbage collection, scrubbing |
+| `DiskGenerationRecord` | which life the node is in, and what it lost with an earlier one | start, rejoining |
 | `Health` | which disks are in service | healing, operators |
 | `Store` | all of the above, from start to close | `impl/node/startup` |
 
@@ -23,11 +23,11 @@ from typing import Protocol
 
 from prometheus_client.registry import Collector
 
-from impl.model import AcceptedPage, Ballot, Head, Register, Rows, SetAside, Unshipped
+from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped
 from impl.protocol import events
 from impl.storage.backlog import Backlog
 from impl.storage.slotlets import Slotlet
-from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
+from impl.storage.steps import Committed, Decide, Done, Found, Recover, T
 from impl.storage.walks import Checked, WithParts
 from impl.trace import Tracer
 
@@ -49,7 +49,7 @@ class Registers(Protocol):
         ...
 
     async def read(self, path: str) -> Register:
-        """The published register (VIRGIN if nothing was ever promised), noted in the trace.
+        """The published register (UNPROMISED if nothing was ever promised), noted in the trace.
 
         Raises RegisterLost if its row has rotted, until it is recovered.
         """
@@ -166,7 +166,7 @@ class ReplicaState(Registers, Lists, Health, Protocol):
         ...
 
     async def tombstones(self, after: str, limit: int) -> Checked:
-        """The next `limit` tombstones after a path, as of the last commit. Rotten ones are repaired."""
+        """The next `limit` tombstones after a path, as of the last commit. Corrupt ones are repaired."""
         ...
 
 
@@ -182,11 +182,11 @@ class ArchiveQueue(Registers, Protocol):
         """The next registers that wait to be shipped, oldest write first; `after` is a time and a path."""
         ...
 
-    async def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
-        """The next paths whose archived generation is not settled, each with that generation."""
+    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        """The next paths whose archived generation is not finalized, each with that generation."""
         ...
 
-    async def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next paths whose heads the archive refuses, each with the reason."""
         ...
 
@@ -215,10 +215,10 @@ class Counters(Protocol):
         ...
 
 
-class Upkeep(Counters, Health, Protocol):
+class Maintenance(Counters, Health, Protocol):
     """What background tasks read to find unused parts, and bytes that have rotted."""
 
-    async def look(self, path: str, see: Callable[[Register], Answer]) -> Answer:
+    async def look(self, path: str, see: Callable[[Register], T]) -> T:
         """Apply `see` to the published register while it is the newest; a caller that awaits `read` resumes later.
 
         Raises whatever `see` raises.
@@ -261,14 +261,14 @@ class Rising(Protocol):
         ...
 
 
-class LifeRecord(Counters, Protocol):
+class DiskGenerationRecord(Counters, Protocol):
     """Which life the node is in (disk_generations.py), how far its disks had come (marks.py), and what it lost."""
 
     incarnation: int
     """The number of this start; no other start of the node has it."""
-    life: int
+    disk_generation: int
     """0 on a node that does not know its life yet."""
-    lives: Mapping[str, int]
+    disk_generations: Mapping[str, int]
     """The latest known life of each other node."""
 
     @property
@@ -280,7 +280,7 @@ class LifeRecord(Counters, Protocol):
         """Is the node's data of this slot missing here? For a node that does not know its life yet."""
         ...
 
-    def initialise(self, life: int, behind: Collection[int]) -> None:
+    def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
         """Begin this life durably, with the slots in `behind` marked as lost; before `begin`. Raises DiskFull."""
         ...
 
@@ -289,11 +289,11 @@ class LifeRecord(Counters, Protocol):
         """Did the node begin this life with old copies of its disks, as the whole cluster did?"""
         ...
 
-    def be_restored(self, life: int) -> None:
+    def be_restored(self, disk_generation: int) -> None:
         """Begin this life durably with what is on the disks; before `begin`. Raises DiskFull."""
         ...
 
-    async def learn(self, node: str, life: int) -> None:
+    async def learn(self, node: str, disk_generation: int) -> None:
         """Record durably that another node has reached this life."""
         ...
 
@@ -336,7 +336,7 @@ class LifeRecord(Counters, Protocol):
         ...
 
 
-class Store(ReplicaState, ArchiveQueue, ImportedParts, Upkeep, LifeRecord, Protocol):
+class Store(ReplicaState, ArchiveQueue, ImportedParts, Maintenance, DiskGenerationRecord, Protocol):
     """All that a node keeps in its databases. Call its methods on the event loop's thread.
 
     In this order: `initialise` in a node's first start; `events_left`, to complete the last trace; `begin`; `start`;

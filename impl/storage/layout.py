@@ -6,14 +6,14 @@ lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
 registers.db.damaged              set aside, as nobody can know what is missing (impl/node/startup/opening.py)
-registers.db.rotten               in a cluster of one node, a copy from before rotten pages were left out (mending.py)
+registers.db.corrupt               in a cluster of one node, a copy from before corrupt pages were left out (mending.py)
 files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (shards.py)
 striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/archive_marker.py)
-rotten/<digest>   parts that no longer matched their digest, kept for diagnosis
+corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
 
 import fcntl
@@ -47,7 +47,7 @@ class PartPlaces(Protocol):
     """Where the parts of each slot are stored; a part that is moved aside stays on its disk."""
 
     def parts(self, slot: int) -> Path: ...
-    def rotten(self, slot: int, digest: str) -> Path: ...
+    def corrupt(self, slot: int, digest: str) -> Path: ...
 
 
 class Layout:
@@ -67,11 +67,11 @@ class Layout:
             directory = self._parts[slot] = self.directory / "slots" / str(slot) / "parts"
         return directory
 
-    def rotten(self, slot: int, digest: str) -> Path:
-        return self.directory / "rotten" / digest
+    def corrupt(self, slot: int, digest: str) -> Path:
+        return self.directory / "corrupt" / digest
 
 
-class Dealt:
+class MultiDiskLayout:
     """Where parts are on a node with several disks; `directories[slot]` is the data directory of the slot's disk."""
 
     def __init__(self, directories: Sequence[Path]) -> None:
@@ -81,8 +81,8 @@ class Dealt:
     def parts(self, slot: int) -> Path:
         return self._layouts[self._directories[slot]].parts(slot)
 
-    def rotten(self, slot: int, digest: str) -> Path:
-        return self._layouts[self._directories[slot]].rotten(slot, digest)
+    def corrupt(self, slot: int, digest: str) -> Path:
+        return self._layouts[self._directories[slot]].corrupt(slot, digest)
 
 
 class Lock:

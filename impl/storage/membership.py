@@ -5,11 +5,11 @@ wherever they are mounted later. Each disk's database has the whole list, and it
 numbers and weights of that first start (placement.deal). As with the cluster's own table, the first configuration wins:
 a slot that silently moves to another disk is an acceptor that has forgotten what it promised.
 
-The list is first written to all disks (*named*), and then each disk records that all have it (*settled*). The node does
-not vote before that. So an empty disk beside a settled one was replaced, and an empty disk beside one that is only
-named belongs to a first start that crashed. `Disk.life` counts how often a number was given to an empty disk: a disk
-with a lower count was removed for good. A replacement disk gets its number in the transaction in which its node begins
-a new life with it (disk_generations.py). Until then it is empty, however often the node tries to start.
+The list is first written to all disks (*named*), and then each disk records that all have it (*finalized*). The node
+does not vote before that. So an empty disk beside a finalized one was replaced, and an empty disk beside one that is
+only named belongs to a first start that crashed. `Disk.disk_generation` counts how often a number was given to an empty
+disk: a disk with a lower count was removed for good. A replacement disk gets its number in the transaction in which its
+node begins a new life with it (disk_generations.py). Until then it is empty, however often the node tries to start.
 
 `judge` is the rule, and pure; `opened.py` reads and writes what a disk records.
 """
@@ -31,14 +31,14 @@ class Disk(msgspec.Struct, frozen=True, array_like=True):
     disk: int
     node_id: str
     weight: float
-    life: int = 1
+    disk_generation: int = 1
 
 
 class Claim(msgspec.Struct, frozen=True):
     """What a disk records about itself: its number (0 if it has none), the list, and whether it was ever used."""
 
     disk: int = 0
-    is_settled: bool = False
+    is_finalized: bool = False
     is_used: bool = False
     listed: tuple[Disk, ...] = ()
 
@@ -68,10 +68,10 @@ def judge(node_id: str, configured: Sequence[Configured], claims: Sequence[Claim
         owner = claim.listed[0].node_id if claim.listed else node_id
         if owner != node_id:
             raise ConfigError(f"{place.path}: holds the data of node {owner}, not of {node_id}; check disks[].path")
-    settled = [claim for claim in claims if claim.is_settled]
-    if not settled:
+    finalized = [claim for claim in claims if claim.is_finalized]
+    if not finalized:
         return _first_start(node_id, configured, claims)
-    listed = _newest(settled)
+    listed = _newest(finalized)
     _check_count(node_id, configured, claims, listed)
     disks = _known(configured, claims, listed)
     fresh = set()
@@ -107,12 +107,12 @@ def _first_start(node_id: str, configured: Sequence[Configured], claims: Sequenc
     return Membership(numbers, listed)
 
 
-def _newest(settled: Sequence[Claim]) -> dict[int, Disk]:
+def _newest(finalized: Sequence[Claim]) -> dict[int, Disk]:
     """The latest life of each disk number that any disk has recorded."""
     newest: dict[int, Disk] = {}
-    for claim in settled:
+    for claim in finalized:
         for disk in claim.listed:
-            if disk.disk not in newest or newest[disk.disk].life < disk.life:
+            if disk.disk not in newest or newest[disk.disk].disk_generation < disk.disk_generation:
                 newest[disk.disk] = disk
     return dict(sorted(newest.items()))
 
@@ -137,7 +137,7 @@ def _known(configured: Sequence[Configured], claims: Sequence[Claim], listed: di
         if not claim.disk:
             continue
         own = next(disk for disk in claim.listed if disk.disk == claim.disk)
-        if own.life < listed[claim.disk].life:
+        if own.disk_generation < listed[claim.disk].disk_generation:
             raise ConfigError(
                 f"{configured[at].path}: was replaced by another disk and is out of date; "
                 "use that one, or empty this one"
@@ -156,6 +156,8 @@ def _disks(count: int) -> str:
 def renewed(membership: Membership) -> tuple[Disk, ...]:
     """The list of disks once the fresh ones belong to the node; the disks that they replace are then out for good."""
     return tuple(
-        msgspec.structs.replace(disk, life=disk.life + 1) if disk.disk in membership.fresh else disk
+        msgspec.structs.replace(disk, disk_generation=disk.disk_generation + 1)
+        if disk.disk in membership.fresh
+        else disk
         for disk in membership.listed
     )

@@ -1,7 +1,7 @@
 """The engine `memory`: registers and bodies live as long as the process, within a budget (docs/internals/engines.md).
 
-Each start finds an empty disk, so the node is one that has lost its disk (impl/node/startup/bootstrap.py): it does not vote
-until it has caught up. Only the number of its last start is kept in the data directory, so that no two share one.
+Each start finds an empty disk, so the node is one that has lost its disk (impl/node/startup/bootstrap.py): it does not
+vote until it has caught up. Only the number of its last start is kept in the data directory, so that no two share one.
 """
 
 import errno
@@ -116,7 +116,7 @@ class Memory(KeyValueEngine):
 
 
 class MemoryDisk:
-    """Implements `doors.Disk`, which documents it, for the parts of bodies; nothing is durable."""
+    """Implements `environment.Disk`, which documents it, for the parts of bodies; nothing is durable."""
 
     vfs: str | None = None
     log_pages_max: int | None = None

@@ -23,7 +23,7 @@ class StoreMetrics(Collector):
         self._store = store
         self._times = metrics.COMMIT_SECONDS.series()
         self._steps = 0
-        self.rotten_rows = 0
+        self.corrupt_rows = 0
 
     def committed(self, steps: int, commit_s: float) -> None:
         """Count a group of `steps` that was committed, and the duration of its COMMIT."""
@@ -34,7 +34,7 @@ class StoreMetrics(Collector):
         """The metric families, as Prometheus expects them."""
         yield metrics.COMMIT_SECONDS.by({(): self._times})
         yield metrics.STEPS.of(self._steps)
-        yield metrics.ROTTEN_ROWS.of(self.rotten_rows)
+        yield metrics.CORRUPT_ROWS.of(self.corrupt_rows)
         jobs, size_bytes = self._store.queued
         yield metrics.STEPS_QUEUED.of(jobs)
         yield metrics.STEPS_QUEUED_BYTES.of(size_bytes)

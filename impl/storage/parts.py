@@ -21,7 +21,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.environment import Disk
-from impl.errors import AmberioError, BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.blocks import BlockChecksums, covering
 from impl.storage.layout import PartPlaces
 from impl.storage.uses import Part, Uses
@@ -41,25 +41,25 @@ class PartStore(Collector):
         self,
         layout: PartPlaces,
         disk: Disk,
-        has_room: Callable[[int], bool] = lambda _: True,
+        has_free_space: Callable[[int], bool] = lambda _: True,
     ) -> None:
-        """`has_room` returns whether the disk of a slot may take parts; it may block."""
-        self._has_room = has_room
+        """`has_free_space` returns whether the disk of a slot may take parts; it may block."""
+        self._has_free_space = has_free_space
         self._layout = layout
         self._disk = disk
         self._threads = ThreadPoolExecutor(THREADS, "parts")
         self._stored = 0
         self._stored_bytes = 0
         self._read = 0
-        self._rotten = 0
+        self._corrupt = 0
         self._collected = 0
         self._collected_bytes = 0
         self.uses = Uses()
         self.verified = BlockChecksums()
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
-        self._unsettled: Counter[Part] = Counter()
+        self._unfinalized: Counter[Part] = Counter()
         self._lock = threading.Lock()
-        self._settled: set[int] = set()
+        self._finalized: set[int] = set()
 
     async def put(self, slot: int, digest: str, chunks: Sequence[bytes], *, verified: bool = False) -> bool:
         """Store a part, fsynced on return; True if it was here already.
@@ -71,7 +71,7 @@ class PartStore(Collector):
         )
 
     async def get(self, slot: int, digest: str) -> bytes:
-        """Read a part and verify its digest. Raises NeverWritten, or BadBytes if it has rotted."""
+        """Read a part and verify its digest. Raises NeverWritten, or ChecksumMismatch if it has rotted."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get, slot, digest)
 
     async def get_span(self, slot: int, digest: str, span: range) -> bytes | None:
@@ -79,7 +79,7 @@ class PartStore(Collector):
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_span, slot, digest, span)
 
     async def check(self, slot: int, digest: str) -> int | None:
-        """Verify a part; returns its size in bytes, or None if it is not here. Raises BadBytes.
+        """Verify a part; returns its size in bytes, or None if it is not here. Raises ChecksumMismatch.
 
         This does not count as a use of the part.
         """
@@ -100,7 +100,7 @@ class PartStore(Collector):
     async def names(self, slots: Sequence[int]) -> list[tuple[int, str]]:
         """The slot and name of each file among the parts of these slots: a digest, unless a put was interrupted.
 
-        What the disk cannot list is left out, and logged: one bad directory must not end the upkeep of all others.
+        What the disk cannot list is left out, and logged: one bad directory must not end the maintenance of all others.
         """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._names, slots)
 
@@ -134,7 +134,7 @@ class PartStore(Collector):
         yield metrics.PARTS_STORED.of(self._stored)
         yield metrics.PARTS_STORED_BYTES.of(self._stored_bytes)
         yield metrics.PARTS_READ.of(self._read)
-        yield metrics.PARTS_ROTTEN.of(self._rotten)
+        yield metrics.PARTS_CORRUPT.of(self._corrupt)
         yield metrics.PARTS_COLLECTED.of(self._collected)
         yield metrics.PARTS_COLLECTED_BYTES.of(self._collected_bytes)
 
@@ -146,9 +146,9 @@ class PartStore(Collector):
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
             # the name alone proves nothing: a part that has rotted is written again
-            if self._is_whole(file, size_bytes, digest) and self._is_settled(slot, digest):
+            if self._is_whole(file, size_bytes, digest) and self._is_finalized(slot, digest):
                 return True
-            if not self._has_room(slot):
+            if not self._has_free_space(slot):
                 raise DiskFull(f"the disk is full; part {digest} was not stored here")
             self._write(slot, digest, chunks)
         except OSError as error:
@@ -171,16 +171,16 @@ class PartStore(Collector):
     def _write(self, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
         part, file = (slot, digest), self._layout.parts(slot) / digest
         with self._lock:
-            self._unsettled[part] += 1
+            self._unfinalized[part] += 1
         try:
             self._disk.write_durably(file, chunks)
         except OSError:
             if self._disk.size_bytes(file) is None:
                 with self._lock:
-                    self._unsettled -= Counter([part])
+                    self._unfinalized -= Counter([part])
             raise
         with self._lock:
-            del self._unsettled[part]
+            del self._unfinalized[part]
 
     def _get(self, slot: int, digest: str) -> bytes:
         part = self._right(slot, digest)
@@ -213,21 +213,21 @@ class PartStore(Collector):
             return [
                 digest
                 for digest in digests
-                if self._disk.size_bytes(directory / digest) is None or not self._is_settled(slot, digest)
+                if self._disk.size_bytes(directory / digest) is None or not self._is_finalized(slot, digest)
             ]
         except OSError as error:
             raise InternalError(f"the disk failed on the parts of slot {slot}: {error.strerror}") from error
 
-    def _is_settled(self, slot: int, digest: str) -> bool:
+    def _is_finalized(self, slot: int, digest: str) -> bool:
         """Would this part, which is here now, survive a power cut?
 
         Not while another thread is still writing it, or if the sync of its directory failed. Files of an earlier
         process are made durable when they are first relied on.
         """
-        if slot not in self._settled:
+        if slot not in self._finalized:
             self._disk.keep_names(self._layout.parts(slot))
-            self._settled.add(slot)
-        return (slot, digest) not in self._unsettled
+            self._finalized.add(slot)
+        return (slot, digest) not in self._unfinalized
 
     def _names(self, slots: Sequence[int]) -> list[tuple[int, str]]:
         found: list[tuple[int, str]] = []
@@ -265,7 +265,7 @@ class PartStore(Collector):
         return True
 
     def _right(self, slot: int, digest: str) -> bytes:
-        """Read and verify a part; a rotten one is moved aside."""
+        """Read and verify a part; a corrupt one is moved aside."""
         file = self._layout.parts(slot) / digest
         try:
             part = self._disk.read(file)
@@ -275,7 +275,7 @@ class PartStore(Collector):
             raise _as_error(error, digest) from error
         if self._fits(digest, (part,)):
             return part
-        aside = self._layout.rotten(slot, digest)
+        aside = self._layout.corrupt(slot, digest)
         try:
             self._disk.move(file, aside)
             if self._fits(digest, (self._disk.read(aside),)):
@@ -286,9 +286,9 @@ class PartStore(Collector):
             raise NeverWritten(f"there is no part {digest} here any more") from None
         except OSError as error:
             raise _as_error(error, digest) from error
-        self._rotten += 1
+        self._corrupt += 1
         log.error("part does not match its digest; moved aside", digest=digest, slot=slot)
-        raise BadBytes(f"part {digest} has rotted on this disk")
+        raise ChecksumMismatch(f"part {digest} has rotted on this disk")
 
 
 def sha256(chunks: Sequence[bytes]) -> str:

@@ -13,20 +13,20 @@ from typing import TypeVar
 import msgspec
 
 from impl.errors import AmberioError, NotReady
-from impl.model import AcceptedPage, Ballot, Head, Rows, SetAside, Unshipped, present
+from impl.model import AcceptedPage, Ballot, Head, Quarantine, Rows, Unshipped, present
 from impl.storage import disk_generations, walks
-from impl.storage.engine import Batch, FilesRemoved, RottenPages, RottenRow, RottenRows, Scan, View, as_error
+from impl.storage.engine import Batch, CorruptPages, CorruptRow, CorruptRows, FilesRemoved, Scan, View, as_error
 from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.opened import OpenedDisk
 from impl.storage.slotlets import Slotlet, path_hash, slotlets_of
 from impl.storage.walks import Checked, WithParts
 from impl.storage.workers import Change, Reader, Writer
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class Queries(OpenedDisk):
-    """The queries of `face.Store`, for one disk; they work once `_loop`, `_writer` and `_reader` are set."""
+    """The queries of `interface.Store`, for one disk; they work once `_loop`, `_writer` and `_reader` are set."""
 
     scan_bytes_max = SCAN_BYTES_MAX
     _loop: asyncio.AbstractEventLoop
@@ -75,11 +75,11 @@ class Queries(OpenedDisk):
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
         return await self._ask_reader(lambda view: view.unshipped(after, limit))
 
-    async def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
-        return await self._ask_reader(lambda view: view.set_aside(after, limit))
+    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
+        return await self._ask_reader(lambda view: view.quarantined(after, limit))
 
-    async def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
-        return await self._ask_reader(lambda view: view.unsettled(after, limit))
+    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        return await self._ask_reader(lambda view: view.unfinalized(after, limit))
 
     async def imported_part(self, path: str, etag: str, part: int) -> str | None:
         return await self._ask_reader(lambda view: view.imported_part(path, etag, part))
@@ -92,17 +92,17 @@ class Queries(OpenedDisk):
 
     async def registers_with_parts(self, after: str, limit: int) -> WithParts:
         page = await self._ask_reader(lambda view: walks.registers_with_parts(view, after, limit))
-        self.found_rotten(page.rotten)
+        self.found_corrupt(page.corrupt)
         return page
 
     async def check_page(self, after: str, limit: int) -> Checked:
         checked = await self._ask_reader(lambda view: walks.check_page(view, after, limit))
-        self.found_rotten(checked.rotten)
+        self.found_corrupt(checked.corrupt)
         return checked
 
     async def tombstones(self, after: str, limit: int) -> Checked:
         page = await self._ask_reader(lambda view: walks.tombstones(view, after, limit))
-        self.found_rotten(page.rotten)
+        self.found_corrupt(page.corrupt)
         return page
 
     async def check_file(self, first: int, count: int) -> int:
@@ -126,7 +126,7 @@ class Queries(OpenedDisk):
         finally:
             cancelled.set()
 
-    def found_rotten(self, rows: Sequence[RottenRow]) -> None:
+    def found_corrupt(self, rows: Sequence[CorruptRow]) -> None:
         """Handle rows that were found to have rotted."""
         raise NotImplementedError
 
@@ -136,9 +136,12 @@ class Queries(OpenedDisk):
     async def remember(self, key: str, value: int) -> None:
         await self._ask_writer(lambda _: Batch(numbers={key: value}))
 
-    async def learn(self, node: str, life: int) -> None:
-        await self._ask_writer(lambda state: disk_generations.learn(state, node, life))
-        self.lives = {**self.lives, node: max(life, self.lives.get(node, 0))}
+    async def learn(self, node: str, disk_generation: int) -> None:
+        await self._ask_writer(lambda state: disk_generations.learn(state, node, disk_generation))
+        self.disk_generations = {
+            **self.disk_generations,
+            node: max(disk_generation, self.disk_generations.get(node, 0)),
+        }
 
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
         return await self._ask_reader(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
@@ -160,13 +163,13 @@ class Queries(OpenedDisk):
         """Record durably here too that rounds up to `last` were handed out; raises DiskFull, InternalError."""
         await self._commit(lambda: self._writer.keep_rounds(self._loop, last))
 
-    async def _ask_reader(self, query: Callable[[View], Answer]) -> Answer:
+    async def _ask_reader(self, query: Callable[[View], T]) -> T:
         return await self._ask(lambda: self._reader.ask(self._loop, query))
 
     async def _ask_writer(self, change: Change) -> None:
         await self._commit(lambda: self._writer.change(self._loop, change))
 
-    async def _commit(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
+    async def _commit(self, begin: Callable[[], asyncio.Future[T]]) -> T:
         """Unlike a failed read, a failed commit takes the disk out of service, whatever it was to write."""
         try:
             return await self._ask(begin)
@@ -174,17 +177,17 @@ class Queries(OpenedDisk):
             self._stop_if_unknowable(error)
             raise
 
-    async def _ask(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
+    async def _ask(self, begin: Callable[[], asyncio.Future[T]]) -> T:
         if self._refusal is not None:
             raise self._refusal
         try:
             try:
                 return await begin()
-            except RottenPages:
+            except CorruptPages:
                 await asyncio.shield(self.mended())
             return await begin()
-        except RottenRows as error:
-            self.found_rotten(error.rows)
+        except CorruptRows as error:
+            self.found_corrupt(error.rows)
             raise NotReady(f"{error}; they are recovered from other replicas") from error
         except Exception as error:
             raise self._failed(error) from error
@@ -192,12 +195,12 @@ class Queries(OpenedDisk):
     def _failed(self, error: BaseException) -> AmberioError:
         """Translate an error for the caller. A disk that cannot be repaired is taken out of service."""
         failed = as_error(error)
-        if isinstance(error, RottenPages | FilesRemoved):
+        if isinstance(error, CorruptPages | FilesRemoved):
             self._stop_if_unknowable(failed)
         return failed
 
     def mended(self) -> asyncio.Future[None]:
-        """Done once the database with rotten pages has been rebuilt; concurrent callers share one rebuild."""
+        """Done once the database with corrupt pages has been rebuilt; concurrent callers share one rebuild."""
         if self._mending is None or self._mending.done():
             self._mending = self._writer.mend(self._loop)
         return self._mending

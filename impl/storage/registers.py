@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 import structlog
 
 from impl.errors import AmberioError, InternalError, Overloaded, RegisterLost, as_ours
-from impl.model import NO_BALLOT, VIRGIN, Register
+from impl.model import NO_BALLOT, UNPROMISED, Register
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage import marks
@@ -25,7 +25,7 @@ from impl.storage.backlog import Backlog
 from impl.storage.cache import Cache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
-from impl.storage.engine import Engine, RottenPages, RottenRow, RottenRows
+from impl.storage.engine import CorruptPages, CorruptRow, CorruptRows, Engine
 from impl.storage.floors import raised_floor
 from impl.storage.interface import Rising
 from impl.storage.metrics import StoreMetrics
@@ -37,7 +37,7 @@ from impl.trace import Tracer
 READS_MAX: Final = 8192
 """The most cold paths that may wait for the reader thread."""
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
@@ -54,7 +54,7 @@ class _Flight:
 
 
 class Acceptors(Queries):
-    """The acceptors of one disk: the part of `face.Store` that reads and changes single registers."""
+    """The acceptors of one disk: the part of `interface.Store` that reads and changes single registers."""
 
     def __init__(
         self,
@@ -126,12 +126,12 @@ class Acceptors(Queries):
     async def read(self, path: str) -> Register:
         return await self.look(path, lambda register: register)
 
-    async def look(self, path: str, see: Callable[[Register], Answer]) -> Answer:
+    async def look(self, path: str, see: Callable[[Register], T]) -> T:
         register = self.cached(path)
         if register is not None:
             self._tracer.touch(path, register)
             return see(register)
-        seen: asyncio.Future[Answer] = self._loop.create_future()
+        seen: asyncio.Future[T] = self._loop.create_future()
 
         def arrived(found: Register | AmberioError) -> None:
             if seen.done():
@@ -208,7 +208,7 @@ class Acceptors(Queries):
                 done(found)
                 return
             self._tracer.touch(path, None)
-            self._begin(Job(path, slot, VIRGIN, step, done))
+            self._begin(Job(path, slot, UNPROMISED, step, done))
             return
         assert isinstance(found, Register)
         try:
@@ -257,7 +257,7 @@ class Acceptors(Queries):
             elif step.event is not None:
                 event_id = self._tracer.emit(step.event)
             if step.forgets and step.register.promised:
-                floor = self._floors.get(job.slot, VIRGIN)
+                floor = self._floors.get(job.slot, UNPROMISED)
                 self._floors[job.slot] = raised_floor(floor, step.register)
             if step.taken:
                 self._lost.pop(job.path, None)
@@ -342,23 +342,23 @@ class Acceptors(Queries):
         try:
             register = read() or self._without_row(path)
             self._cache.put(path, register)
-        except RottenRows as error:
+        except CorruptRows as error:
             register = self._lose(path, error.rows[0])
         except Exception as error:
-            if may_mend and isinstance(error, RottenPages):
+            if may_mend and isinstance(error, CorruptPages):
                 self.mended().add_done_callback(lambda _: self._fetch(path, may_mend=False))
                 return
             register = self._failed(error)
         for found in self._cold.pop(path):
             answer(found, register)
 
-    def _lose(self, path: str, row: RottenRow) -> RegisterLost:
+    def _lose(self, path: str, row: CorruptRow) -> RegisterLost:
         """Mark a register as lost: remove its row from the totals, and request its recovery."""
         log.error("a row has rotted; it is recovered from other replicas", path=path, disk=self.disk)
-        self.metrics.rotten_rows += 1
+        self.metrics.corrupt_rows += 1
         lost = self._lost[path] = RegisterLost(path, self._writer.promised_round)
         self.digests.change(path, self._slot_of(path), row.accepted, NO_BALLOT)
-        self.backlog.forget(row.unshipped_bytes, row.is_set_aside)
+        self.backlog.forget(row.unshipped_bytes, row.is_quarantined)
         self._loop.call_soon(self._on_lost, path)
         return lost
 
@@ -367,8 +367,8 @@ class Acceptors(Queries):
         for path in self._lost:  # found while the node started
             on_lost(path)
 
-    def found_rotten(self, rows: Sequence[RottenRow]) -> None:
-        """Handle rotten rows. Registers that are still in memory are written again; the others are lost."""
+    def found_corrupt(self, rows: Sequence[CorruptRow]) -> None:
+        """Handle corrupt rows. Registers that are still in memory are written again; the others are lost."""
         for row in rows:
             if not row.is_path_right:
                 # the original path now seems to have no register, and this replica would vote accordingly
@@ -379,7 +379,7 @@ class Acceptors(Queries):
 
     def _without_row(self, path: str) -> Register:
         """What is known of a path without a row; traced, as it results from steps on other paths."""
-        floor = self._floors.get(self._slot_of(path), VIRGIN) if self._floors else VIRGIN
+        floor = self._floors.get(self._slot_of(path), UNPROMISED) if self._floors else UNPROMISED
         if floor.promised:
             generation = floor.head.generation if floor.head else 0
             self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))

@@ -116,7 +116,7 @@ class Reserve:
             finally:
                 self.keep()
 
-    def has_room_for_parts(self) -> bool:
+    def has_space_for_parts(self) -> bool:
         """Is the reserve complete again after it was lent? Otherwise parts would use up the space that deletes need."""
         if self._was_lent:
             self.keep()
@@ -154,10 +154,10 @@ class Room(Collector):
         self._reserves = dict(sorted(reserves.items()))
         self.full: frozenset[int] = frozenset()
 
-    def has_room_for_parts(self, directory: Path) -> bool:
+    def has_space_for_parts(self, directory: Path) -> bool:
         """May parts be stored on the disk with this data directory? See `Reserve`."""
         return all(
-            reserve.has_room_for_parts() for reserve in self._reserves.values() if reserve.directory == directory
+            reserve.has_space_for_parts() for reserve in self._reserves.values() if reserve.directory == directory
         )
 
     async def look(self) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from impl.bodies import shard
 from impl.environment import Disk
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 from impl.storage.layout import STRIPING, PartPlaces
 from impl.storage.parts import PartStore
 
@@ -15,7 +15,7 @@ from impl.storage.parts import PartStore
 class _Beside:
     def __init__(self, places: PartPlaces) -> None:
         self._places = places
-        self.rotten = places.rotten
+        self.corrupt = places.corrupt
 
     def parts(self, slot: int) -> Path:
         return self._places.parts(slot).with_name("shards")
@@ -26,8 +26,8 @@ class ShardStore(PartStore):
 
     is_name = shard.NAME.fullmatch
 
-    def __init__(self, places: PartPlaces, disk: Disk, has_room: Callable[[int], bool]) -> None:
-        super().__init__(_Beside(places), disk, has_room)
+    def __init__(self, places: PartPlaces, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
+        super().__init__(_Beside(places), disk, has_free_space)
         self._marker = places.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None
         """Has this node ever had anything to do with stripes?"""
@@ -51,7 +51,7 @@ class ShardStore(PartStore):
     def _fits(self, name: str, chunks: Sequence[bytes]) -> bool:
         try:
             shard.parse(name, b"".join(chunks))
-        except BadBytes:
+        except ChecksumMismatch:
             return False
         return True
 

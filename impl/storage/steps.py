@@ -12,7 +12,7 @@ from impl.model import Register
 from impl.protocol.acceptor import Step
 
 MORE_BYTES_MAX: Final = 128
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 _encode = msgspec.msgpack.Encoder().encode
 encode_event: Final = msgspec.json.Encoder().encode
 log = structlog.get_logger(__name__)
@@ -35,7 +35,7 @@ Found = Callable[[Register | AmberioError], None]
 Done = Callable[[Committed | AmberioError], None]
 
 
-def answer(callback: Callable[[Answer], None], reply: Answer) -> None:
+def answer(callback: Callable[[T], None], reply: T) -> None:
     """Call one caller's callback. Its errors are only logged, as other callers and the next commit wait behind it."""
     try:
         callback(reply)
@@ -43,10 +43,10 @@ def answer(callback: Callable[[Answer], None], reply: Answer) -> None:
         log.exception("the callback of a finished step failed")
 
 
-def into(answer: asyncio.Future[Answer]) -> Callable[[Answer], None]:
+def into(answer: asyncio.Future[T]) -> Callable[[T], None]:
     """A callback that resolves a future, unless the future is already done or cancelled."""
 
-    def settle(found: Answer) -> None:
+    def settle(found: T) -> None:
         if not answer.done():
             answer.set_result(found)
 

@@ -15,7 +15,7 @@ from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage import disk_generations
 from impl.storage.digests import counted
-from impl.storage.engine import Batch, DiskState, Engine, RottenPages, as_error, unless_rotten
+from impl.storage.engine import Batch, CorruptPages, DiskState, Engine, as_error, unless_corrupt
 from impl.storage.floors import raised_floors
 from impl.storage.registers import Acceptors
 from impl.storage.reserve import Reserve
@@ -23,12 +23,12 @@ from impl.storage.steps import encode_event, into
 from impl.storage.workers import Counter, Reader, Writer
 from impl.trace import Tracer
 
-REWRITES_AT_ONCE: Final = 1024
-"""How many registers of rotten pages are looked at together: far fewer than may wait for the disk."""
+REWRITE_CONCURRENCY: Final = 1024
+"""How many registers of corrupt pages are looked at together: far fewer than may wait for the disk."""
 
 
 class RegisterStore(Acceptors):
-    """Implements `face.Store`, which documents it, for one disk: perhaps the node's only one."""
+    """Implements `interface.Store`, which documents it, for one disk: perhaps the node's only one."""
 
     def __init__(
         self,
@@ -52,9 +52,9 @@ class RegisterStore(Acceptors):
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
         self._tracer = tracer
         self._loop = loop
-        self.backlog.load(*unless_rotten(self.engine.waiting, self._mend))
+        self.backlog.load(*unless_corrupt(self.engine.waiting, self._mend))
         self._floors = dict(self._state.floors)
-        unless_rotten(self._count, self._mend)
+        unless_corrupt(self._count, self._mend)
         self._writer = Writer(self.engine, self._state, self._is_tiered, self.reserve, self._mend)
         self._reader = Reader(self.engine)
         self._commits.start(loop, self._writer, self._before_commit)
@@ -68,7 +68,7 @@ class RegisterStore(Acceptors):
             self.digests.load(counted(self.engine.accepted()))
 
     def _not_counted(self, cause: BaseException) -> None:
-        if isinstance(cause, RottenPages):
+        if isinstance(cause, CorruptPages):
             self.mended().add_done_callback(self._perhaps_mended)
         else:
             self._stop_if_unknowable(as_error(cause))
@@ -89,8 +89,8 @@ class RegisterStore(Acceptors):
     async def _count_anew(self, lost: Sequence[str], earlier: asyncio.Task[None] | None) -> None:
         if earlier is not None:
             await earlier
-        for first in range(0, len(lost), REWRITES_AT_ONCE):
-            await asyncio.gather(*map(self._write_again, lost[first : first + REWRITES_AT_ONCE]))
+        for first in range(0, len(lost), REWRITE_CONCURRENCY):
+            await asyncio.gather(*map(self._write_again, lost[first : first + REWRITE_CONCURRENCY]))
         while self._commits.jobs:
             await self._commits.idle()
         self._count()

@@ -5,19 +5,19 @@ from collections.abc import Collection, Sequence
 import msgspec
 
 from impl.model import Head, Register
-from impl.storage.engine import Loaded, RottenRow, RottenRows, View
+from impl.storage.engine import CorruptRow, CorruptRows, Loaded, View
 
 
 class Checked(msgspec.Struct, frozen=True):
     """The result of checking some rows: those that are intact, those that have rotted, and where to continue."""
 
     intact: list[Loaded]
-    rotten: list[RottenRow]
+    corrupt: list[CorruptRow]
     next_after: str | None
 
     @property
     def rows(self) -> int:
-        return len(self.intact) + len(self.rotten)
+        return len(self.intact) + len(self.corrupt)
 
     @property
     def size_bytes(self) -> int:
@@ -28,7 +28,7 @@ def together(pages: Sequence[Checked]) -> Checked:
     """The pages of several disks as one, which continues where the first of them ends."""
     return Checked(
         [row for page in pages for row in page.intact],
-        [row for page in pages for row in page.rotten],
+        [row for page in pages for row in page.corrupt],
         min((page.next_after for page in pages if page.next_after is not None), default=None),
     )
 
@@ -40,27 +40,27 @@ class WithParts(msgspec.Struct, frozen=True):
     """
 
     registers: list[tuple[str, int, Register]]
-    rotten: list[RottenRow]
+    corrupt: list[CorruptRow]
     next_after: str | None
 
 
 def known_page(view: View, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
     """The paths in these slots that have a row, among the next `limit` registers of all slots; and where to continue.
 
-    Raises RottenRows, as the caller takes a path that is left out for one that never existed.
+    Raises CorruptRows, as the caller takes a path that is left out for one that never existed.
     """
     wanted = frozenset(slots)
-    loaded, rotten, next_after = _split(view.page(after or "", limit, with_bodies=False), limit)
-    if rotten:
-        raise RottenRows(rotten)
+    loaded, corrupt, next_after = _split(view.page(after or "", limit, with_bodies=False), limit)
+    if corrupt:
+        raise CorruptRows(corrupt)
     return [row.path for row in loaded if row.slot in wanted], next_after
 
 
 def registers_with_parts(view: View, after: str, limit: int) -> WithParts:
     """Among the next `limit` registers after a path, those whose head names parts."""
-    loaded, rotten, next_after = _split(view.page(after, limit, with_bodies=False), limit)
+    loaded, corrupt, next_after = _split(view.page(after, limit, with_bodies=False), limit)
     found = [(row.path, row.slot, row.register) for row in loaded if _names_parts(row.register.head)]
-    return WithParts(found, rotten, next_after)
+    return WithParts(found, corrupt, next_after)
 
 
 def check_page(view: View, after: str, limit: int) -> Checked:
@@ -77,7 +77,7 @@ def _names_parts(head: Head | None) -> bool:
     return head is not None and (bool(head.parts) or any(version.parts for version in head.older))
 
 
-def _split(rows: Sequence[Loaded | RottenRow], limit: int) -> tuple[list[Loaded], list[RottenRow], str | None]:
+def _split(rows: Sequence[Loaded | CorruptRow], limit: int) -> tuple[list[Loaded], list[CorruptRow], str | None]:
     loaded = [row for row in rows if isinstance(row, Loaded)]
-    rotten = [row for row in rows if isinstance(row, RottenRow)]
-    return loaded, rotten, rows[-1].path if len(rows) == limit else None
+    corrupt = [row for row in rows if isinstance(row, CorruptRow)]
+    return loaded, corrupt, rows[-1].path if len(rows) == limit else None

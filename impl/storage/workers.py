@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from impl.errors import AmberioError, DiskFull
 from impl.storage import marks
 from impl.storage.digests import counted
-from impl.storage.engine import Batch, DiskState, Engine, Put, View, unless_rotten
+from impl.storage.engine import Batch, DiskState, Engine, Put, View, unless_corrupt
 from impl.storage.floors import raised_floors
 from impl.storage.reserve import Reserve
 from impl.storage.steps import Job
@@ -27,7 +27,7 @@ PROMISED: Final = "promised"
 PROMISED_BLOCK: Final = 2**16
 """The counter is raised by this much at a time, so that few commits write it."""
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 Change = Callable[[DiskState], Batch]
 """Makes a transaction from the state that the one before it has left."""
 
@@ -43,7 +43,7 @@ class Writer:
         reserve: Reserve | None,
         mend: Callable[[], None],
     ) -> None:
-        """`mend` is called in the writer's thread if a commit needs a rotten page, before the commit is retried."""
+        """`mend` is called in the writer's thread if a commit needs a corrupt page, before the commit is retried."""
         self._engine = engine
         self.state = state
         """As of the last commit."""
@@ -80,7 +80,7 @@ class Writer:
         """Record durably on this disk that rounds up to `last` were handed out."""
         return loop.run_in_executor(self._thread, self._keep_rounds, last)
 
-    def between_commits(self, loop: asyncio.AbstractEventLoop, call: Callable[[], Answer]) -> asyncio.Future[Answer]:
+    def between_commits(self, loop: asyncio.AbstractEventLoop, call: Callable[[], T]) -> asyncio.Future[T]:
         """Resolves to the result of `call`, which runs while nothing is being written."""
         return loop.run_in_executor(self._thread, call)
 
@@ -134,7 +134,7 @@ class Writer:
         return self._write(batch, lambda: all(job.may_use_reserve for job in group))
 
     def _write(self, batch: Batch, may_use_reserve: Callable[[], bool] = lambda: True) -> float:
-        commit_s = unless_rotten(lambda: self._write_where_room_is(batch, may_use_reserve), self._mend)
+        commit_s = unless_corrupt(lambda: self._write_where_room_is(batch, may_use_reserve), self._mend)
         self.state = self.state.after(batch)
         self.last_event += len(batch.events)
         return commit_s
@@ -177,7 +177,7 @@ class Reader:
         self._view = engine.open_view()
         self._thread = ThreadPoolExecutor(1, "registers-reader")
 
-    def ask(self, loop: asyncio.AbstractEventLoop, query: Callable[[View], Answer]) -> asyncio.Future[Answer]:
+    def ask(self, loop: asyncio.AbstractEventLoop, query: Callable[[View], T]) -> asyncio.Future[T]:
         """Resolves to the result of `query`; fails as the engine does."""
         return loop.run_in_executor(self._thread, query, self._view)
 

@@ -33,20 +33,20 @@ class Room:
         await asyncio.sleep(0)
 
 
-async def kept(room: Room, *, rests_first: bool) -> BackgroundTask:
+async def kept(room: Room, *, waits_first: bool) -> BackgroundTask:
     """Run a task until the room's looks succeed, and close it."""
-    looking = BackgroundTask("tidying", room.look, room.rest, rests_first=rests_first)
+    looking = BackgroundTask("tidying", room.look, room.rest, waits_first=waits_first)
     looking.start()
     await asyncio.wait_for(room.is_content.wait(), WAIT_S)
     await looking.close()
     return looking
 
 
-@pytest.mark.parametrize(("rests_first", "begins"), [(True, ["rest", "look"]), (False, ["look"])])
-def test_there_is_a_rest_before_each_look_but_perhaps_the_first(rests_first: bool, begins: list[str]) -> None:
+@pytest.mark.parametrize(("waits_first", "begins"), [(True, ["rest", "look"]), (False, ["look"])])
+def test_there_is_a_rest_before_each_look_but_perhaps_the_first(waits_first: bool, begins: list[str]) -> None:
     async def story() -> list[str]:
         room = Room(InternalError("for a while"))
-        await kept(room, rests_first=rests_first)
+        await kept(room, waits_first=waits_first)
         return room.calls
 
     calls = asyncio.run(story())
@@ -55,7 +55,7 @@ def test_there_is_a_rest_before_each_look_but_perhaps_the_first(rests_first: boo
 
 def test_a_look_that_fails_is_counted_and_the_next_one_comes() -> None:
     async def story() -> dict[str, float]:
-        looking = await kept(Room(InternalError("one"), InternalError("two")), rests_first=False)
+        looking = await kept(Room(InternalError("one"), InternalError("two")), waits_first=False)
         assert looking.looks >= 1
         assert_moved(BackgroundMetrics([looking]), metrics.BACKGROUND_ERRORS)
         return dict(counted(looking))
@@ -69,7 +69,7 @@ def test_an_unexpected_error_is_reported_and_does_not_end_the_task(failure: Base
 
     async def story() -> BackgroundTask:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context["exception"]))
-        return await kept(Room(failure), rests_first=False)
+        return await kept(Room(failure), waits_first=False)
 
     looking = asyncio.run(story())
     assert reported == [failure] and looking.errors == 1
@@ -87,7 +87,7 @@ def test_a_rest_that_goes_wrong_does_not_end_the_keeping_either(monkeypatch: pyt
                 raise failures.pop()
 
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
-        looking = BackgroundTask("tidying", room.look, rest, rests_first=False)
+        looking = BackgroundTask("tidying", room.look, rest, waits_first=False)
         looking.start()
         await asyncio.wait_for(room.is_content.wait(), WAIT_S)
         await looking.close()
@@ -109,7 +109,7 @@ def test_a_look_that_does_not_let_itself_be_given_up_does_not_keep_the_node(monk
                 except asyncio.CancelledError:
                     continue
 
-        looking = BackgroundTask("stubborn", look, lambda: asyncio.sleep(WAIT_S), rests_first=False)
+        looking = BackgroundTask("stubborn", look, lambda: asyncio.sleep(WAIT_S), waits_first=False)
         looking.start()
         await began.wait()
         try:

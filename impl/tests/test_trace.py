@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from msgspec import inspect
 
 from impl import trace
-from impl.model import VIRGIN, Ballot, Register
+from impl.model import UNPROMISED, Ballot, Register
 from impl.protocol import events
 from impl.storage.tests.rig import head
 from impl.tests.schema import faults
@@ -102,7 +102,7 @@ def test_what_was_found_is_told_once_a_path_and_only_after_a_restart(tmp_path: P
         tracer = opened(tmp_path, incarnation)
         for _ in range(2):
             tracer.touch("a", found)
-            tracer.touch("b", VIRGIN)
+            tracer.touch("b", UNPROMISED)
         tracer.close()
     assert [line["event"] for line in lines_of(tmp_path, 1)] == ["Start", "Stop"]
     _, a, b, _ = lines_of(tmp_path, 2)

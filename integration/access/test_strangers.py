@@ -40,7 +40,7 @@ OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}"
 """Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
 CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 FORM = ("POST", f"/{BUCKET}")
-"""A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers unauthorised forms."""
+"""A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers them."""
 
 
 @pytest.fixture(scope="module")

@@ -68,8 +68,9 @@ def test_by_starting_and_reloading(nodes: WatchedNodes) -> None:
     nodes.assert_moved(
         metrics.RESIDENT_BYTES, metrics.RESIDENT_PEAK_BYTES, metrics.CPU_SECONDS, metrics.START_TIME_SECONDS,
         metrics.OPEN_FDS, metrics.MAX_FDS, metrics.PYTHON_GC, metrics.LOOP_DELAY_SECONDS, metrics.RELOADS,
-        metrics.BACKGROUND_LOOKS, metrics.DISK_UP, metrics.DISK_SLOTS, metrics.DISK_SIZE_BYTES, metrics.DISK_FREE_BYTES,
-        metrics.LINK_FRAMES, metrics.LINK_SENT_BYTES, metrics.LINK_RECEIVED_BYTES, metrics.GC_LOOKS,
+        metrics.BACKGROUND_PASSES, metrics.DISK_UP, metrics.DISK_SLOTS, metrics.DISK_SIZE_BYTES,
+        metrics.DISK_FREE_BYTES,
+        metrics.LINK_FRAMES, metrics.LINK_SENT_BYTES, metrics.LINK_RECEIVED_BYTES, metrics.GC_PASSES,
         metrics.SCRUB_PASSES, metrics.SCRUB_ROW_PASSES,
     )  # fmt: skip
 
@@ -116,8 +117,10 @@ def test_by_deletions_that_the_archive_keeps_or_undoes(nodes: WatchedNodes) -> N
         wait_until(lambda: not files(path))
         return before
 
-    nodes.assert_moved(metrics.SETTLED, by=delete_in_archive)
-    nodes.assert_moved(metrics.DOUBTED, by=lambda: [file.write_bytes(old) for file, old in delete_in_archive().items()])
+    nodes.assert_moved(metrics.FINALIZED, by=delete_in_archive)
+    nodes.assert_moved(
+        metrics.INVALIDATED, by=lambda: [file.write_bytes(old) for file, old in delete_in_archive().items()]
+    )
 
 
 def test_by_an_archive_that_is_away(nodes: WatchedNodes) -> None:
@@ -136,8 +139,8 @@ def test_by_parts_that_rot_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
     parts_of_new(nodes, "local/deleted")
     nodes.delete("n1", "local/deleted")
     nodes.assert_moved(
-        metrics.SCRUB_PARTS, metrics.SCRUB_BYTES, metrics.SCRUB_PLACE, metrics.SCRUB_ROTTEN, metrics.SCRUB_REPAIRED,
-        metrics.PARTS_ROTTEN, metrics.GC_MISSING, metrics.GC_FETCHED, metrics.PARTS_COLLECTED,
+        metrics.SCRUB_PARTS, metrics.SCRUB_BYTES, metrics.SCRUB_PLACE, metrics.SCRUB_CORRUPT, metrics.SCRUB_REPAIRED,
+        metrics.PARTS_CORRUPT, metrics.GC_MISSING, metrics.GC_FETCHED, metrics.PARTS_COLLECTED,
         metrics.PARTS_COLLECTED_BYTES, metrics.TOMBSTONES_COLLECTED,
     )  # fmt: skip
 
@@ -151,8 +154,8 @@ def test_by_what_happens_while_a_node_is_away(nodes: WatchedNodes) -> None:
         with closing(sqlite3.connect(file, 60)) as database, database:
             database.execute("UPDATE registers SET body = x'00' WHERE path = 'local/row'")
     nodes.assert_moved(
-        metrics.TOMBSTONES_WATCHED, metrics.TOMBSTONES_KEPT, metrics.SCRUB_ROWS, metrics.SCRUB_ROTTEN_ROWS,
-        metrics.ROTTEN_ROWS, metrics.REGISTERS_LOST,
+        metrics.TOMBSTONES_WATCHED, metrics.TOMBSTONES_KEPT, metrics.SCRUB_ROWS, metrics.SCRUB_CORRUPT_ROWS,
+        metrics.CORRUPT_ROWS, metrics.REGISTERS_LOST,
     )  # fmt: skip
     for file in parts_of_new(nodes, "local/beyond-repair", replicas=2):
         file.write_bytes(bytes(PART_BYTES))

@@ -29,7 +29,7 @@ MONITORING = ROOT / "examples/deploy/monitoring"
 RULES = [
     rule for group in yaml.safe_load((MONITORING / "alerts.yaml").read_bytes())["groups"] for rule in group["rules"]
 ]
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 
 
 @contextmanager
@@ -54,7 +54,7 @@ def prometheus(directory: Path, jobs: Mapping[str, Sequence[int]]) -> Iterator[s
 def has_data(url: str, query: str) -> bool:
     """Does the query return a number? False while Prometheus starts."""
     try:
-        with urlopen(f"{url}/api/v1/query?{urlencode({'query': query})}", timeout=PATIENCE_S) as answer:
+        with urlopen(f"{url}/api/v1/query?{urlencode({'query': query})}", timeout=TIMEOUT_S) as answer:
             return any(math.isfinite(float(each["value"][1])) for each in json.load(answer)["data"]["result"])
     except HTTPError as error:
         assert error.code == 503, (query, error.read())
@@ -85,7 +85,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), soak.served(f"127.0.0.1:{port}"):
         logged.client().create_bucket(Bucket="logged")
         nodes.set_rules()
-        end_s = time.monotonic() + PATIENCE_S
+        end_s = time.monotonic() + TIMEOUT_S
         while empty and time.monotonic() < end_s:
             nodes.work()
             nodes.upload_in_parts("source")
@@ -104,5 +104,5 @@ def test_each_alert_fires_for_its_fault_and_not_before() -> None:
     cases = MONITORING / "alerts-test.yaml"
     assert set(re.findall(r'alertname="(\w+)"', cases.read_text())) == {rule["alert"] for rule in RULES}
     for arguments in (("check", "config", ROOT / "examples/deploy/compose/prometheus.yaml"), ("test", "rules", cases)):
-        done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=TIMEOUT_S)
         assert done.returncode == 0, done.stdout + done.stderr

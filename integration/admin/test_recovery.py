@@ -161,7 +161,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
         assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
         assert all("log.buckets hides" in nodes.amberio("tenants", "delete", name).err for name in uploads)
         assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
-        wait_until(lambda: b"gc_looks_total 0" not in nodes.request("GET /_metrics").body)
+        wait_until(lambda: b"gc_passes_total 0" not in nodes.request("GET /_metrics").body)
 
         nodes.restart(logged=("first",), secrets=(NEW,))
         for bucket, upload in uploads.items():

@@ -20,7 +20,7 @@ from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import read_files, running, wait_until
 from integration.support.grpc_client import (
     METHODS,
-    PATIENCE_S,
+    TIMEOUT_S,
     Client,
     GrpcNodes,
     channel_to,
@@ -153,7 +153,7 @@ def test_no_field_can_turn_a_call_into_another_request(nodes: GrpcNodes, alice: 
     with status("INVALID_ARGUMENT"):
         nodes.grpc("n1", credentials("AKIAALICE") | {"x-amz-copy-source": "abc/d"}).call("PutObject", f"{bucket}/a")
     with status("INVALID_ARGUMENT"):
-        alice.channel.unary_unary("/mems3.v1.ObjectStore/PutObject")(b"\xff", timeout=PATIENCE_S)
+        alice.channel.unary_unary("/mems3.v1.ObjectStore/PutObject")(b"\xff", timeout=TIMEOUT_S)
     assert not alice.call("ListObjects", bucket=bucket).objects
 
 
@@ -273,7 +273,7 @@ def test_calls_beyond_the_limit_are_shed_fairly_and_cancelled_ones_free_their_pl
 
 @pytest.mark.parametrize("opening", [b"PUT / HTTP/1.1\r\nhost: a\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"])
 def test_the_protocol_is_recognised_if_its_first_byte_comes_alone(nodes: GrpcNodes, opening: bytes) -> None:
-    with socket.create_connection(("127.0.0.1", nodes.ports["n1"]), PATIENCE_S) as connection:
+    with socket.create_connection(("127.0.0.1", nodes.ports["n1"]), TIMEOUT_S) as connection:
         connection.sendall(opening[:1])
         time.sleep(0.05)
         connection.sendall(opening[1:])
@@ -289,7 +289,7 @@ def test_a_go_client_needs_only_reflection(nodes: GrpcNodes, bucket: str) -> Non
 
     def grpcurl(method: str, *sent: object) -> str:
         arguments = ["-d", " ".join(map(json.dumps, sent)), f"127.0.0.1:{nodes.ports['n1']}", method]
-        done = subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=TIMEOUT_S)
         return done.stdout + done.stderr
 
     named = {"object": {"bucket": bucket, "key": "a"}}

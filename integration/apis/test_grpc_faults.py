@@ -17,7 +17,7 @@ from impl.tests.moved import assert_moved, moved
 from integration.apis.test_bad_input import fill, small_disk  # noqa: F401 - a fixture
 from integration.s3.test_tls import certificate
 from integration.support.cluster import running, wait_until
-from integration.support.grpc_client import OPTIONS, PATIENCE_S, Client, GrpcNodes, channel_to, credentials, status
+from integration.support.grpc_client import OPTIONS, TIMEOUT_S, Client, GrpcNodes, channel_to, credentials, status
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.deep
@@ -26,7 +26,7 @@ BUCKET = {"name": "bucket"}
 
 def watch(client: Client) -> Iterator[str]:
     """Each status that the health service reports."""
-    for each in health_pb2_grpc.HealthStub(client.channel).Watch(health_pb2.HealthCheckRequest(), timeout=PATIENCE_S):
+    for each in health_pb2_grpc.HealthStub(client.channel).Watch(health_pb2.HealthCheckRequest(), timeout=TIMEOUT_S):
         yield each.ServingStatus.Name(each.status)
 
 
@@ -90,7 +90,7 @@ def test_a_stopping_node_warns_its_clients_and_finishes_their_calls(tmp_path: Pa
         client.call("CreateBucket", bucket=BUCKET)
         statuses = watch(client)
         assert next(statuses) == "SERVING"
-        upload = client.upload("bucket/a", (piece for piece in [b"late"] if warned.wait(PATIENCE_S)), size=4)
+        upload = client.upload("bucket/a", (piece for piece in [b"late"] if warned.wait(TIMEOUT_S)), size=4)
         wait_until(lambda: metrics.GRPC_IN_FLIGHT.name in moved(nodes.scrape()))
         os.kill(nodes.pid("n1"), signal.SIGTERM)
         assert list(statuses) == ["NOT_SERVING"]

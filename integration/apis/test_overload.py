@@ -1,4 +1,4 @@
-"""No client controls a node's memory: on every route, it stays within docs/reference/overload.md, and another tenant is served.
+"""No client controls a node's memory: on every route, it stays within its limit, and another tenant is served.
 
 The routes come from the server's own tables, so that new ones are covered automatically.
 """

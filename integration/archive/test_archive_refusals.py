@@ -38,10 +38,10 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
             for name in ("a", "b//c"):
                 until_shipped(nodes)  # or the write may be refused for the lag
                 assert nodes.ask("n1", "PUT", f"/bucket/private/{name}", b"kept").status == 200
-            wait_until(lambda: (state()["set_aside"], state()["pending"]) == (2, 0), "it is not set aside")
+            wait_until(lambda: (state()["quarantined"], state()["pending"]) == (2, 0), "it is not set aside")
             nodes.kill("n1")
             nodes.start("n1")
-            assert (state()["set_aside"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
+            assert (state()["quarantined"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
             assert [item["path"] for item in state()["refused"]] == ["bucket/private/a", "bucket/private/b//c"]
             rest = nodes.ask("n1", "GET", f"{STATE}?after=bucket%2Fprivate%2Fa").json["refused"]
             assert [item["path"] for item in rest] == ["bucket/private/b//c"]
@@ -50,7 +50,7 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
             wait_until(lambda: body_in_archive(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
 
             retried = nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a")
-            assert retried.status == 502 and state()["set_aside"] == 2
+            assert retried.status == 502 and state()["quarantined"] == 2
             moto.reset()
             assert nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a").json["generation"] == 1
             assert body_in_archive(moto, nodes, "bucket/private/a") == b"kept"
@@ -73,8 +73,8 @@ def test_a_client_that_writes_through_learns_that_the_archive_refuses_its_object
             assert (refused.status, refused.headers["x-amberio-outcome"]) == (424, "unknown")
             assert b"<Code>NotArchived</Code>" in refused.body and b"403" in refused.body
             assert nodes.ask("n1", "GET", "/bucket/private/a").body == b"kept"
-            assert nodes.ask("n1", "GET", STATE).json["set_aside"] == 1
-            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.SET_ASIDE)
+            assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 1
+            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.QUARANTINED)
             moto.trouble = lambda _: "refuse"
             assert nodes.ask("n1", "PUT", "/bucket/public", b"kept").status == 503
 
@@ -118,7 +118,7 @@ def test_a_key_that_no_archive_takes_is_refused_when_it_is_written(tmp_path: Pat
             native = nodes.put("n1", "bucket/" + "k" * 1017, b"x")
             assert (native.status, native.code) == (400, "KeyTooLong")
             wait_until(lambda: nodes.pending("n1") == 0, "it is not shipped")
-            assert nodes.ask("n1", "GET", STATE).json["set_aside"] == 0
+            assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 0
             assert nodes.ask("n1", "GET", blob("bucket/" + "k" * longest)).body == b"x"
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tracegen.backends.archive.shape import ArchiveShape
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.sim.session import simulate
@@ -39,9 +39,9 @@ def test_what_hung_on_its_way_to_the_archive_is_not_sent_when_others_rely_on_its
     puts: tuple[Listed, ...], seed: int, tmp_path: Path
 ) -> None:
     hanging = FaultSpec("archive_down", at_s=0.4, for_s=4.0, target="n1", how="stall")
-    shape, archive = ClusterShape(5, 3, 2), ArchiveShape(kind="s3", mode="write_through", request_life_s=1.0)
+    shape, archive = ClusterShape(5, 3, 2), ArchiveShape(kind="s3", mode="write_through", request_lifetime_s=1.0)
     scenario = Scenario("late", "says", "tests", 8.0, 1, shape, Workload(), (hanging,), Path("late.toml"))
     scenario = replace(scenario, archive=archive, operations=(*puts, *DELETES))
-    report = simulate(scenario, seed, RunPlaces(tmp_path / "run"))
+    report = simulate(scenario, seed, RunPaths(tmp_path / "run"))
     assert report.problems == []
     assert register.check(tmp_path / "run" / "traces") == []

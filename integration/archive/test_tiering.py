@@ -229,7 +229,7 @@ def test_operators_see_what_is_where_and_archive_and_restore_on_demand(moto: Mot
         return back.ask(node, "GET", "/_/api/v1/archive/index?prefix=demand/").json["items"][0]
 
     item = indexed("n3")
-    assert (item["is_archived"], item["is_settled"], item["archived_generation"]) == (True, True, 1)
+    assert (item["is_archived"], item["is_finalized"], item["archived_generation"]) == (True, True, 1)
     spans = [(part["start"], part["end"], part["is_here"]) for part in item["ranges"]]
     assert spans == [(0, 8 * 1024**2, True), (8 * 1024**2, len(LARGE) * 40, True)]
 
@@ -271,8 +271,8 @@ def test_only_what_the_archive_has_leaves_the_disk_and_is_read_all_the_same(moto
 
 def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(moto: Moto, tmp_path: Path) -> None:
     """Row B5, with an archive: not while the deletion is waiting, nor while an older request may still arrive."""
-    life_s = 4.0
-    nodes = tiered(moto, tmp_path, 3, mode="write_back", request_life_s=life_s)
+    lifetime_s = 4.0
+    nodes = tiered(moto, tmp_path, 3, mode="write_back", request_lifetime_s=lifetime_s)
     nodes.more = {"healing": {"every_s": 0.2, "tombstone_grace_s": 0.1, "tombstones_every_s": 0.1}}
     paths = {f"gone/{number}" for number in range(4)}
 
@@ -291,7 +291,9 @@ def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(
         finally:
             moto.reset()
         wait_until(lambda: not any(rows(nodes, node, paths) for node in nodes.names), "not all is forgotten")
-        assert time.monotonic() - shipped_s >= life_s, "forgotten while a request that was older may have been alive"
+        assert time.monotonic() - shipped_s >= lifetime_s, (
+            "forgotten while a request that was older may have been alive"
+        )
         for path in paths:
             assert {nodes.get(node, path).status for node in nodes.names} == {404}
             assert in_archive(moto, nodes, path) is None

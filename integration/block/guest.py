@@ -15,7 +15,7 @@ from integration.support.packages import need, unpacked
 HOST = "10.0.2.2"
 """Where the guest finds this machine's 127.0.0.1."""
 MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "nvme-tcp")
-LIFE_S = 600
+LIFETIME_S = 600
 INIT = """#!/bin/busybox sh
 for module in /modules/*; do busybox insmod $module; done
 busybox mount -t devtmpfs dev /dev
@@ -109,7 +109,7 @@ def booted(directory: Path, root_uri: str) -> Iterator[Guest]:
     with subprocess.Popen(
         [*command.split(), *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as qemu:
-        watchdog = threading.Timer(LIFE_S, qemu.kill)
+        watchdog = threading.Timer(LIFETIME_S, qemu.kill)
         watchdog.start()
         try:
             guest = Guest(qemu)

@@ -17,7 +17,7 @@ from integration.support.packages import need
 from tracegen.backends.disk.power import powered_disk
 from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.targets.volumes import MANIFEST
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
@@ -32,8 +32,8 @@ class Faults:
     def __init__(self, nodes: BlockNodes) -> None:
         self.nodes = nodes
         self.gateway = "n1"
-        (places := RunPlaces(nodes.root)).make()
-        self._disks = [powered_disk(places, node) for node in nodes.names]
+        (run_paths := RunPaths(nodes.root)).make()
+        self._disks = [powered_disk(run_paths, node) for node in nodes.names]
         self._wires = {pair: LoopbackWire(*pair) for pair in permutations(nodes.names, 2) if "n1" in pair}
 
     async def start(self, stack: AsyncExitStack) -> None:
@@ -81,16 +81,16 @@ def test_a_volume_keeps_its_promises_and_its_trace_is_a_behaviour_of_the_spec(tm
     faults = Faults(nodes := BlockNodes(tmp_path, 3, volumes={"trace_file": str(directory / "volumes.ndjson")}))
     waiting = [faults.cut_the_gateway_off, faults.deliver_what_was_held_back, faults.kill_another_node]
     waiting += [faults.cut_all_power, faults.kill_the_gateway]
-    plan = Plan(rounds=len(waiting), requests=80, blocks=32, patience_s=180)
+    plan = Plan(rounds=len(waiting), requests=80, blocks=32, timeout_s=180)
     run = Run(plan, lambda: NbdDevice.connect(nodes.nbd("disk", faults.gateway)), lambda: waiting.pop(0)())
 
-    async def carry_out() -> None:
+    async def execute() -> None:
         async with AsyncExitStack() as stack:
             await faults.start(stack)
             await asyncio.to_thread(nodes.ask_as, "root", "PUT", "/_admin/v1/volumes/disk?size_bytes=1048576", b"")
-            await run.carry_out()
+            await run.execute()
 
-    asyncio.run(carry_out())
+    asyncio.run(execute())
     run.load.save(directory / "history.ndjson")
     (directory / "run.json").write_text(json.dumps({"manifest": MANIFEST}))
     verdict = verify(directory, Options(jvms=1))
@@ -105,9 +105,9 @@ def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None
         nodes.kill("n1")
         nodes.start()
 
-    run = Run(Plan(rounds=2, patience_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
+    run = Run(Plan(rounds=2, timeout_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
     with running(nodes):
         nodes.do("volumes create disk 1G")
-        asyncio.run(run.carry_out())
+        asyncio.run(run.execute())
     assert judge(run.load.history, {*OF_VOLUMES, Claim.WRITE_THROUGH}) == []
     assert {each.kind for each in run.load.history if each.return_us} == {"read", "write", "flush", "trim"}

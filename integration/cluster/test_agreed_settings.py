@@ -11,7 +11,7 @@ import pytest
 
 from ci.reference.configuration import fields
 from impl.cluster.peers import Peers
-from impl.cluster.wire import Life
+from impl.cluster.wire import DiskGeneration
 from impl.config.agreed import AGREED
 from impl.environment import RealDisk
 from impl.errors import PeerError
@@ -95,7 +95,7 @@ MAY_DIFFER = {
         log: followers follower_lag_s
     """,
     "a pace, a size or a timeout: a difference makes requests slow or fail, but not wrong": """
-        archive: lag_bytes_max lag_s_max ships_at_once refused_again_s
+        archive: lag_bytes_max lag_s_max ship_concurrency refused_again_s
         limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
         limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
         limits: drain_s request_s cache_bytes uploads_bytes_max downloads_bytes_max
@@ -105,8 +105,8 @@ MAY_DIFFER = {
         bodies: repair_bytes_per_s
         s3.rules: lifecycle_every_s access_logs_every_s deliver_every_s backlog_max
         grpc: calls_max message_bytes_max
-        volumes: cache_bytes patience_s collect_every_s
-        log: timeout_s bytes_max lease_s ship_every_s segment_bytes ships_at_once trim_after_s fanout drill_every_s
+        volumes: cache_bytes timeout_s collect_every_s
+        log: timeout_s bytes_max lease_s ship_every_s segment_bytes ship_concurrency trim_after_s fanout drill_every_s
         log: hot_bytes pool_bytes
         init_scan: page_size
     """,
@@ -156,12 +156,15 @@ def test_new_values_count_only_while_peers_present_them_together(polls: str, agr
     """Each poll has the numbers of the links to the peers a and b. `-`: there is none. `S`: the peer serves."""
     links: dict[str, str] = {}
 
-    async def ask_life(node: str, timeout_s: float) -> Life:
+    async def ask_disk_generation(node: str, timeout_s: float) -> DiskGeneration:
         if links[node] == "-":
             raise PeerError("no link")
-        return Life(1, is_serving=links[node] == "S")
+        return DiskGeneration(1, is_serving=links[node] == "S")
 
-    presenting, peers = Presenting(), cast(Peers, SimpleNamespace(ask_life=ask_life, link_to=links.get))
+    presenting, peers = (
+        Presenting(),
+        cast(Peers, SimpleNamespace(ask_disk_generation=ask_disk_generation, link_to=links.get)),
+    )
     for poll in polls.split():
         links.update(zip("ab", poll, strict=True))
         asyncio.run(presenting.poll(peers, "ab", 1))

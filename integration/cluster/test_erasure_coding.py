@@ -170,10 +170,10 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
         wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (0, 13))
         assert (seen("n1"), nodes.shards_of("kept/a"), nodes.shards_of("scratch/a")) == (before, (6, 1), (1, 0))
 
-        rotten = next(file for file in nodes.files("shards") if file.suffix == ".5")
-        intact = rotten.read_bytes()
-        rotten.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
-        wait_until(lambda: read_files(rotten.parent).get(rotten) == intact)
+        corrupt = next(file for file in nodes.files("shards") if file.suffix == ".5")
+        intact = corrupt.read_bytes()
+        corrupt.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
+        wait_until(lambda: read_files(corrupt.parent).get(corrupt) == intact)
 
         restart_with({})
         wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (9, 0))

@@ -1,4 +1,4 @@
-"""The tutorial docs/tutorial/consensus.md is true: its excerpts are in the example, and its commands do what it says."""
+"""docs/tutorial/consensus.md is true: its excerpts are in the example, and its commands do what it says."""
 
 import json
 import re

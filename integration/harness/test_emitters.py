@@ -52,13 +52,13 @@ class Driver:
     folder: Path
 
     @contextmanager
-    def started(self, run: Path, node: str, ticks: int, room_bytes: int = 1 << 30) -> Iterator[subprocess.Popen[str]]:
-        """Continue the relay of a run. The kernel cuts off the write that takes its file beyond `room_bytes`."""
+    def started(self, run: Path, node: str, ticks: int, free_bytes: int = 1 << 30) -> Iterator[subprocess.Popen[str]]:
+        """Continue the relay of a run. The kernel cuts off the write that takes its file beyond `free_bytes`."""
         found = events(run)
         last = [max((each.fields.get("count", 0), each.id) for each in found if each.key == lane) for lane in LANES]
         arguments = [str(run / "traces"), node, str(ticks), *(f"{count}:{cause}" for count, cause in last)]
         with subprocess.Popen(
-            ["prlimit", f"--fsize={room_bytes}:", *self.command, *arguments],
+            ["prlimit", f"--fsize={free_bytes}:", *self.command, *arguments],
             cwd=self.folder,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -71,9 +71,9 @@ class Driver:
             finally:
                 process.kill()
 
-    def finish(self, run: Path, node: str, ticks: int, room_bytes: int = 1 << 30) -> str:
+    def finish(self, run: Path, node: str, ticks: int, free_bytes: int = 1 << 30) -> str:
         """Its output, when it has ended by itself."""
-        with self.started(run, node, ticks, room_bytes) as process:
+        with self.started(run, node, ticks, free_bytes) as process:
             return process.communicate(timeout=120)[0]
 
     def kill(self, run: Path, node: str, after: int) -> list[str]:
@@ -129,7 +129,7 @@ def test_every_event_whose_id_was_returned_survives_a_kill(driver: Driver, run: 
 
 
 def test_nothing_follows_a_torn_line_even_if_there_is_room_again(driver: Driver, run: Path) -> None:
-    with driver.started(run, "a", ENDLESS, room_bytes=1000) as process:
+    with driver.started(run, "a", ENDLESS, free_bytes=1000) as process:
         printed = {line.strip() for line in itertools.takewhile("waiting\n".__ne__, process.stdout)}
         resource.prlimit(process.pid, resource.RLIMIT_FSIZE, resource.getrlimit(resource.RLIMIT_FSIZE))
         process.communicate(timeout=120)
@@ -138,7 +138,7 @@ def test_nothing_follows_a_torn_line_even_if_there_is_room_again(driver: Driver,
 
 
 def test_a_torn_first_line_leaves_no_file(driver: Driver, run: Path) -> None:
-    assert "too large" in driver.finish(run, "a", 1, room_bytes=20)
+    assert "too large" in driver.finish(run, "a", 1, free_bytes=20)
     assert [file.name for file in (run / "traces").iterdir()] == ["shell.1.ndjson"]
 
 
@@ -148,7 +148,7 @@ def test_a_name_that_would_leave_the_directory_is_refused(driver: Driver, run: P
 
 def test_tlc_accepts_a_relay_across_nodes_kills_and_torn_lines(driver: Driver, run: Path) -> None:
     driver.kill(run, "b", after=20)
-    driver.finish(run, "a", ENDLESS, room_bytes=400)  # about the middle of its third line
+    driver.finish(run, "a", ENDLESS, free_bytes=400)  # about the middle of its third line
     driver.finish(run, "b", 5)
     driver.finish(run, "a", 5)
     verdict = verify(run, Options(MANIFEST, jvms=1))

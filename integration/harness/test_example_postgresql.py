@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from integration.support.packages import need
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system
 
@@ -16,19 +16,19 @@ ONE_FAILOVER = Settings(faults=("failover",), seconds=0, fault_s=1, rate_per_s=1
 
 
 @pytest.fixture
-def places() -> Iterator[RunPlaces]:
+def run_paths() -> Iterator[RunPaths]:
     """Not under `tmp_path`, which the user postgres cannot enter."""
     need("pg_ctlcluster=postgresql")
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         Path(folder).chmod(0o755)
-        yield RunPlaces(Path(folder))
+        yield RunPaths(Path(folder))
 
 
-def test_a_failover_to_a_synchronous_standby_keeps_transactions_strictly_serializable(places: RunPlaces) -> None:
-    verdict = run_system(load("postgresql"), ONE_FAILOVER, places)
+def test_a_failover_to_a_synchronous_standby_keeps_transactions_strictly_serializable(run_paths: RunPaths) -> None:
+    verdict = run_system(load("postgresql"), ONE_FAILOVER, run_paths)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 
-def test_a_failover_to_an_asynchronous_standby_loses_acknowledged_commits(places: RunPlaces) -> None:
-    verdict = run_system(load("postgresql", {"replication": "async"}), ONE_FAILOVER, places)
+def test_a_failover_to_an_asynchronous_standby_loses_acknowledged_commits(run_paths: RunPaths) -> None:
+    verdict = run_system(load("postgresql", {"replication": "async"}), ONE_FAILOVER, run_paths)
     assert (verdict.status, verdict.reasons) == ("refused", [])

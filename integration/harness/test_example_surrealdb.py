@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from integration.support.clients import installed
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.systems.control import Control
 from tracegen.systems.loading import load
@@ -44,14 +44,14 @@ def test_two_commits_on_the_same_state_are_refused(system: System, tmp_path: Pat
     system.ready_s = 300
     system.own_faults = lambda: {"wait": wait}
     settings = Settings(faults=["wait"], seconds=0, fault_s=0.1, clients=16, rate_per_s=5000)
-    verdict = run_system(system, settings, RunPlaces(tmp_path))
+    verdict = run_system(system, settings, RunPaths(tmp_path))
     assert {"lost-update", "incompatible-order"} & verdict.anomaly_counts.keys(), verdict.reasons
 
 
 def test_a_single_client_is_accepted(system: System, tmp_path: Path) -> None:
     # Longer than any stall, so that no abandoned transaction runs beside the next one.
     system.options = {**system.options, "timeout_s": "60"}
-    verdict = run_system(system, Settings(faults=["pause"], fault_s=0.5, seconds=0, clients=1), RunPlaces(tmp_path))
+    verdict = run_system(system, Settings(faults=["pause"], fault_s=0.5, seconds=0, clients=1), RunPaths(tmp_path))
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from checker.history import as_text
+from checker.history.reports import as_text
 from integration.support.packages import need
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, on_timeline, run_system
 
@@ -19,13 +19,13 @@ ROOT = Path(__file__).parents[2]
 def test_etcd_keeps_its_promises_under_kills_pauses_and_partitions(workload: str, tmp_path: Path) -> None:
     need("etcd=etcd-server")
     settings = Settings(workload=workload, faults=("kill", "pause", "partition"), seconds=0, rate_per_s=100)
-    verdict = run_system(load("etcd"), settings, RunPlaces(tmp_path))
+    verdict = run_system(load("etcd"), settings, RunPaths(tmp_path))
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 
 def test_a_failover_of_redis_loses_writes_that_the_old_master_has_acknowledged(tmp_path: Path) -> None:
     need("redis-server")
-    verdict = run_system(load("redis-sentinel"), Settings(seconds=0, rate_per_s=50), RunPlaces(tmp_path))
+    verdict = run_system(load("redis-sentinel"), Settings(seconds=0, rate_per_s=50), RunPaths(tmp_path))
     assert verdict.status == "refused", verdict.reasons
     assert "lost-write" in verdict.anomaly_counts
     assert "fault: failover" in as_text(verdict, on_timeline(verdict.faults))
@@ -35,5 +35,5 @@ def test_the_manuals_plugin_with_a_command_line_client_is_accepted(tmp_path: Pat
     need("redis-server")
     plugin = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/verify/systems.md").read_text(), re.DOTALL)[0]
     (tmp_path / "system.toml").write_text(plugin)
-    verdict = run_system(load(str(tmp_path)), Settings(seconds=0, fault_s=0.5, rate_per_s=30), RunPlaces(tmp_path))
+    verdict = run_system(load(str(tmp_path)), Settings(seconds=0, fault_s=0.5, rate_per_s=30), RunPaths(tmp_path))
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])

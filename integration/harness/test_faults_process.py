@@ -80,7 +80,7 @@ def test_a_part_that_rots_is_served_from_another_replica_and_mended(nodes: Nodes
     part.write_bytes(healthy[:1000] + b"?" + healthy[1001:])
     assert nodes.get("n1", "rotting").body == body
     assert part.read_bytes() == healthy
-    assert [file.name for file in (nodes.disk("n1") / "rotten").iterdir()] == [part.name]
+    assert [file.name for file in (nodes.disk("n1") / "corrupt").iterdir()] == [part.name]
 
 
 def test_metrics_are_in_the_format_of_prometheus(nodes: Nodes) -> None:

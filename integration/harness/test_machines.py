@@ -13,10 +13,10 @@ PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine
 STORAGE: Final = ("impl.storage.tests.test_storage_machine", "StorageMachine", 900, 40)
 FILES: Final = ("impl.storage.tests.test_conformance_engines", "EngineMachine", 300, 15)
 """Module, class, the most walks, and steps. A test ends at its first finding, so a generous limit costs nothing."""
-RARE: Final = ("claim-not-virgin", "adopt-below-promise", "tag-is-a-modification")
+RARE: Final = ("claim-not-unpromised", "adopt-below-promise", "tag-is-a-modification")
 """The ProposerMachine notices these in one walk of a thousand, or never: nothing adopts there, or asks for the time."""
 ELSEWHERE: Final = (
-    "row-unchecked",  # rows do not rot in the StorageMachine, but in impl/storage/tests/test_rotten_rows.py
+    "row-unchecked",  # rows do not rot in the StorageMachine, but in impl/storage/tests/test_corrupt_rows.py
     "summary-unchecked",  # nor do summaries, but in test_scans.py
     # the others need several objects or nodes, or a full, failing or lost disk: simulated clusters cover them
     "amended-version-becomes-current",
@@ -63,7 +63,7 @@ ELSEWHERE: Final = (
     "replay-window-one-too-long",
     "reserve-lent",
     "reserve-only-for-tombstones",
-    "rotten-log-header-is-empty-log",
+    "corrupt-log-header-is-empty-log",
     "row-scrub-skips-bodies",
     "same-size-same-body",
     "scan-disks-in-service",
@@ -72,7 +72,7 @@ ELSEWHERE: Final = (
     "stripe-conversion-drops-versions",
     "stripe-conversion-overwrites",
     "unused-since-restarts",
-    "walk-ends-at-rotten-row",
+    "walk-ends-at-corrupt-row",
     "window-from-the-last-attempt",
 )
 

@@ -12,7 +12,7 @@ import pytest
 
 from integration.support.packages import need
 from tracegen.backends.docker.engine import Mark, connect, left_by
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Address, Node, System
 from tracegen.systems import faults
 from tracegen.systems.cluster import running
@@ -75,7 +75,7 @@ def state(pid: str) -> str:
 def test_a_cut_link_stops_exactly_its_source_although_all_use_the_same_address(tmp_path: Path) -> None:
     async def check() -> None:
         system = Relays("relays", tmp_path, {})
-        async with running(system, RunPlaces(tmp_path), ()) as cluster:
+        async with running(system, RunPaths(tmp_path), ()) as cluster:
             proxies = {name: node.advertised["client"] for name, node in system.cluster.items()}
             links = list(itertools.permutations(cluster.nodes, 2))
             for link in links:
@@ -90,7 +90,7 @@ def test_a_cut_link_stops_exactly_its_source_although_all_use_the_same_address(t
 def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) -> None:
     async def check() -> None:
         system = Relays("relays", tmp_path, {})
-        async with running(system, RunPlaces(tmp_path), ()) as cluster, asyncio.timeout(WAIT_S):
+        async with running(system, RunPaths(tmp_path), ()) as cluster, asyncio.timeout(WAIT_S):
             pid = await ask(system.cluster["n1"].address)
             cluster.pause("n1")
             while state(pid) != "T":  # noqa: ASYNC110
@@ -107,7 +107,7 @@ def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) ->
 
 def test_faults_in_the_background_are_repaired_when_the_load_ends(tmp_path: Path) -> None:
     async def check() -> None:
-        async with running(Relays("relays", tmp_path, {}), RunPlaces(tmp_path), ["kill"]) as cluster:
+        async with running(Relays("relays", tmp_path, {}), RunPaths(tmp_path), ["kill"]) as cluster:
             begun = asyncio.Event()
             async with Injector(cluster, ["kill"], 1, 0.1, notify=lambda _: begun.set()).in_background() as injected:
                 await begun.wait()
@@ -136,7 +136,7 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
     system = load(str(tmp_path))
     kinds = [kind for kind in KINDS if kind != "disk_lost"]
     settings = Settings(faults=kinds, seconds=0, fault_s=0.8, rate_per_s=50)
-    verdict = run_system(system, settings, RunPlaces(tmp_path / "run"))
+    verdict = run_system(system, settings, RunPaths(tmp_path / "run"))
     assert (verdict.status, verdict.reasons, verdict.crashes) == ("accepted", [], [])
     assert {fault.kind for fault in verdict.faults if fault.took_effect} == set(kinds)
     assert "stored" in (tmp_path / "run/logs/n1.log").read_text()
@@ -153,5 +153,5 @@ def test_a_system_with_one_unsynced_copy_loses_writes(fault: str, tmp_path: Path
     (tmp_path / "server.py").write_text((TOY / "server.py").read_text().replace("os.fsync(descriptor)", ""))
     system = load("toy")
     system.folder, system.nodes, system.workloads = tmp_path, ["n1"], [replace(WORKLOADS["register"], step=write_once)]
-    runs = (RunPlaces(tmp_path / f"run{number}") for number in range(10))  # a cut just after a write-back loses nothing
+    runs = (RunPaths(tmp_path / f"run{number}") for number in range(10))  # a cut just after a write-back loses nothing
     assert any(run_system(system, Settings(faults=[fault], seconds=0, fault_s=0.3), run).anomalies for run in runs)

@@ -67,7 +67,7 @@ async def test_wherever_a_transaction_breaks_off_it_is_atomic_and_its_retry_appl
         key = idempotency_key(1, done)
         assert await cut_off(lake, writes, lands, body, key) == (writes < 9)
         assert await commits() in ({done}, {done + 1})
-        with patch.object(store, "PATIENCE_S", 0):
+        with patch.object(store, "TIMEOUT_S", 0):
             await lake.ok("POST transactions/commit", body, **key)
         assert await commits() == {done + 1}
     lake.clock.ahead_s = 86_400 * 3650
@@ -86,7 +86,7 @@ async def test_a_commit_that_overtakes_a_stalled_transaction_aborts_it_and_neith
         return await write(*arguments)
 
     body = {"table-changes": [{"identifier": named(name), **setting(both="1")} for name in "tu"]}
-    with patch.object(lake.catalog.store, "_write", stalling), patch.object(store, "PATIENCE_S", 0):
+    with patch.object(lake.catalog.store, "_write", stalling), patch.object(store, "TIMEOUT_S", 0):
         await lake.ok("POST transactions/commit", body)
     assert (await lake.metadata())["properties"] == {"alone": "1", "both": "1"}
 

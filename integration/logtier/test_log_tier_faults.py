@@ -69,8 +69,8 @@ def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_pa
         wait_until(lambda: node.status()["applied"] == node.status()["last"])
         assert contents(s3) == written
         assert node.amberio("log", "drill").code == 0
-        rotten = max((tmp_path / "archive").rglob("*segment-*"), key=lambda file: file.stat().st_size)
-        flip_a_bit(rotten, 1000)
+        corrupt = max((tmp_path / "archive").rglob("*segment-*"), key=lambda file: file.stat().st_size)
+        flip_a_bit(corrupt, 1000)
         drilled = node.amberio("log", "drill")
         assert drilled.code == 1 and "wal/segment-" in drilled.out and "NOT RESTORABLE" in drilled.out
         assert b"the restore drill has failed" in node.request("GET /_health").body

@@ -157,11 +157,11 @@ def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path
 
     play("file", tmp_path, write)
     (file,) = tmp_path.iterdir()
-    rotten = bytearray(file.read_bytes())
-    rotten[offset : offset + len(rot)] = rot
-    file.write_bytes(rotten)
+    corrupt = bytearray(file.read_bytes())
+    corrupt[offset : offset + len(rot)] = rot
+    file.write_bytes(corrupt)
     play("file", tmp_path, read)
-    assert file.read_bytes() == rotten
+    assert file.read_bytes() == corrupt
 
 
 def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 from tracegen.cli.ci_job import SUMMARY
 
 ROOT = Path(__file__).resolve().parents[2]
-OF_OTHERS = {".venv", ".venv-clients", "build", "runs"}
+OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
 DOCUMENTS = sorted(
     file
     for place in ROOT.iterdir()

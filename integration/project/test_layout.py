@@ -1,4 +1,4 @@
-"""Imports follow the layers in docs/internals/architecture.md, so that a newcomer can trust the layout of the folders."""
+"""Imports follow the layers in docs/internals/architecture.md, so that a newcomer can trust the folders."""
 
 import ast
 import re
@@ -40,7 +40,7 @@ def test_the_checker_knows_neither_server_nor_harness() -> None:
 
 
 def test_only_simulator_and_crash_tests_run_the_servers_code() -> None:
-    files = [file for file in sources("tracegen") if not {"sim", "crash"} & set(file.relative_to(ROOT).parts)]
+    files = [file for file in sources("tracegen") if not {"sim", "targets"} & set(file.relative_to(ROOT).parts)]
     assert offenders(files, ("impl",)) == []
 
 
@@ -105,7 +105,7 @@ def test_only_background_tasks_which_survive_errors_run_for_ever() -> None:
         for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and runs_for_ever(node)
     ]
-    assert endless == ["impl/background.py _keep_looking"]
+    assert endless == ["impl/background.py _repeat"]
 
 
 def test_access_control_knows_no_api_and_the_apis_do_not_know_each_other() -> None:
@@ -158,7 +158,7 @@ def test_every_metric_is_a_row_of_the_table() -> None:
 
 
 def test_volumes_know_only_their_store_and_their_protocols_do_not_know_each_other() -> None:
-    rooms = [f"impl.{path.name}" for path in (ROOT / "impl").iterdir() if path.is_dir() and path.name != "volumes"]
+    rooms = [f"impl.{path.name}" for path in (ROOT / "impl").iterdir() if path.is_dir() and path.name != "services"]
     assert offenders(sources("impl/services/volumes"), (*rooms, "time", "random", "os")) == []
     protocols = {f"impl.api.block.{name}" for name in ("nbd", "iscsi", "nvme")}
     assert not any(offenders(sources(each.replace(".", "/")), tuple(protocols - {each})) for each in protocols)

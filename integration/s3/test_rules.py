@@ -25,7 +25,7 @@ class WithArchive(S3Nodes):
     def sections(self) -> dict[str, object]:
         (directory := self.root / "archive").mkdir(exist_ok=True)
         place = {"archive_type": "directory", "directory": {"path": str(directory)}}
-        use = {"mode": "none", "evict_above_bytes": 2**40, "request_life_s": 2}
+        use = {"mode": "none", "evict_above_bytes": 2**40, "request_lifetime_s": 2}
         return super().sections() | {"archive": place | use}
 
 

@@ -16,24 +16,24 @@ import pytest
 from checker.history.amberio import check
 from integration.traces.recombination import BIN, ROOT, run_of_processes, run_of_simulator
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.watch import events
 
 pytestmark = pytest.mark.deep
 
 SCENARIO = "s3-versions"
-PATIENCE_S = 400
+TIMEOUT_S = 400
 
 
 def verified(run: Path) -> dict[str, Any]:
     command = [str(BIN / "checker"), "verify", str(run), "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, cwd=ROOT)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT)
     verdict: dict[str, Any] = json.loads(done.stdout)
     return verdict
 
 
 def history(run: Path) -> list[Operation]:
-    return msgspec.json.Decoder(Operation).decode_lines(RunPlaces(run).history.read_bytes())
+    return msgspec.json.Decoder(Operation).decode_lines(RunPaths(run).history.read_bytes())
 
 
 @pytest.fixture(scope="module", params=[run_of_processes, run_of_simulator], ids=["processes", "simulator"])
@@ -61,7 +61,7 @@ def test_clients_did_to_versions_what_s3_can_do_to_them(run: Path) -> None:
 
 
 def test_the_traces_tell_of_versions_markers_and_amendments(run: Path) -> None:
-    files = events.load(RunPlaces(run).traces)
+    files = events.load(RunPaths(run).traces)
     changes = [line for lines in files.values() for line in lines if isinstance(line, events.Claim | events.Propose)]
     applied = {(each.operation, each.versioned) for each in changes if each.outcome == "applied"}
     assert applied >= {("put", True), ("mark", True), ("delete", False), ("amend", False)}

@@ -22,7 +22,7 @@ def is_a_directory(file: Path) -> None:
     file.mkdir()
 
 
-def has_rotten_pages(file: Path) -> None:
+def has_corrupt_pages(file: Path) -> None:
     """Overwrite all pages but the first, whose header makes the file a database."""
     file.write_bytes(file.read_bytes()[:4096] + random.Random(7).randbytes(file.stat().st_size - 4096))
 
@@ -36,7 +36,7 @@ def stopped(tmp_path_factory: pytest.TempPathFactory) -> Nodes:
     return nodes
 
 
-@pytest.mark.parametrize("damage", [is_a_directory, has_rotten_pages])
+@pytest.mark.parametrize("damage", [is_a_directory, has_corrupt_pages])
 def test_a_node_that_cannot_open_its_database_says_what_to_do(stopped: Nodes, damage: Callable[[Path], None]) -> None:
     disk = stopped.disk("n1")
     kept = disk.with_name("kept")
@@ -65,7 +65,7 @@ def test_a_node_that_finds_its_disk_damaged_takes_over_what_the_others_have(tmp_
 
 def test_events_that_rot_before_they_are_in_the_trace_accuse_nobody(tmp_path: Path) -> None:
     """The trace goes on with a new life of the node, and not with what has rotted."""
-    run = run_of_processes(tmp_path / "run", str(Path(__file__).with_name("rotten-events.toml")))
+    run = run_of_processes(tmp_path / "run", str(Path(__file__).with_name("corrupt-events.toml")))
     verdict = verify(run, Options())
     assert verdict.status == "accepted", verdict.reasons
     assert sum('"event":"Lose"' in file.read_text() for file in run.glob("traces/n2.*.ndjson")) == 1

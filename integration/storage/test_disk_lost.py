@@ -38,8 +38,8 @@ def row(database: Path, query: str) -> int:
         connection.close()
 
 
-def life(nodes: Nodes, node: str, disk: str = "") -> int:
-    return row(nodes.disk(node) / disk / "registers.db", "SELECT value FROM node WHERE key = 'life'")
+def disk_generation(nodes: Nodes, node: str, disk: str = "") -> int:
+    return row(nodes.disk(node) / disk / "registers.db", "SELECT value FROM node WHERE key = 'disk_generation'")
 
 
 def behind(nodes: Nodes, node: str, disk: str = "") -> int:
@@ -83,7 +83,7 @@ def wait_for_health_text(nodes: Nodes, node: str, text: str) -> None:
 
 def test_the_nodes_of_a_new_cluster_are_in_their_first_life_and_know_it_of_each_other(nodes: Nodes) -> None:
     for node in nodes.names:
-        assert (life(nodes, node), behind(nodes, node)) == (1, 0)
+        assert (disk_generation(nodes, node), behind(nodes, node)) == (1, 0)
         for other in set(nodes.names) - {node}:
             assert known(nodes, node, other) == 1
 
@@ -118,7 +118,7 @@ def test_a_node_that_lost_its_disk_catches_up_and_is_a_full_member(nodes: Nodes)
     assert nodes.delete("n1", "kept/1").status == 200
     nodes.start("n2")
     back(nodes, "n2")
-    assert (life(nodes, "n2"), behind(nodes, "n2"), accepted(nodes, "n2")) == (2, 0, 20)
+    assert (disk_generation(nodes, "n2"), behind(nodes, "n2"), accepted(nodes, "n2")) == (2, 0, 20)
     assert [known(nodes, node, "n2") for node in ("n1", "n3")] == [2, 2]
     nodes.kill("n1")
     for path, body in bodies.items():
@@ -197,10 +197,10 @@ def test_with_too_few_others_an_empty_disk_waits_and_says_for_whom(nodes: Nodes)
         assert nodes.ask("n2", "PUT", "/_/api/v1/blobs/p", b"x").status == 503
         assert nodes.ask("n2", "GET", "/_/api/v1/nodes").status == 503
         assert [nodes.ask("n2", "GET", probe).status for probe in ("/_health", "/_ready")] == [200, 503]
-        assert row(nodes.disk("n2") / "registers.db", "SELECT count(*) FROM node WHERE key = 'life'") == 0
+        assert row(nodes.disk("n2") / "registers.db", "SELECT count(*) FROM node WHERE key = 'disk_generation'") == 0
         nodes.start("n3")
         back(nodes, "n2")
-        assert life(nodes, "n2") == 2, "it had what it waited for"
+        assert disk_generation(nodes, "n2") == 2, "it had what it waited for"
     finally:
         waiting.kill()
         waiting.wait()
@@ -219,7 +219,7 @@ def test_nodes_whose_disks_are_declared_new_wait_for_nobody(tmp_path: Path) -> N
     try:
         for node in ("n1", "n2"):
             assert started(nodes, node, init=True).wait(WAIT_S) == 0
-            assert life(nodes, node) == 1
+            assert disk_generation(nodes, node) == 1
         nodes.start("n1", "n2")
         assert nodes.put("n1", "p", b"x").status == 201
         assert started(nodes, "n3", init=True).wait(WAIT_S) == 0
@@ -243,7 +243,7 @@ def test_a_disk_that_was_replaced_and_comes_back_is_caught_up_as_an_empty_one_is
     old.rename(nodes.disk("n2"))
     nodes.start("n2")
     back(nodes, "n2")
-    assert life(nodes, "n2") == 3
+    assert disk_generation(nodes, "n2") == 3
     nodes.kill("n1")
     assert nodes.get("n2", "p").body == b"new"
 
@@ -256,7 +256,7 @@ def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) 
         shutil.rmtree(nodes.disk("n2") / "b")
         nodes.start("n2")
         back(nodes, "n2")
-        assert life(nodes, "n2", "a") == life(nodes, "n2", "b") == 2
+        assert disk_generation(nodes, "n2", "a") == disk_generation(nodes, "n2", "b") == 2
         assert accepted(nodes, "n2", "a") + accepted(nodes, "n2", "b") == len(paths)
         nodes.kill("n1")
         for path in paths:

@@ -100,10 +100,10 @@ def test_a_simulated_disk_without_room_for_the_backup_keeps_its_format(tmp_path:
     file = tmp_path / "registers.db"
     try:
         make_old(file, old_rows(), vfs=disk.vfs)
-        disk.room_bytes = 6000
+        disk.free_bytes = 6000
         with pytest.raises(DiskFull, match="no room for a backup"):
             database.open_database(file, vfs=disk.vfs)
-        disk.room_bytes = None
+        disk.free_bytes = None
         connection = apsw.Connection(str(file), vfs=disk.vfs)
         connection.pragma("locking_mode", "exclusive")
         assert connection.pragma("user_version") == 1

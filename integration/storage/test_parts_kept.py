@@ -20,7 +20,7 @@ GRACE_S = 3.0
 
 @dataclass
 class KeepingNodes(Nodes):
-    """A cluster with these settings for the upkeep of parts."""
+    """A cluster with these settings for the maintenance of parts."""
 
     healing: Mapping[str, object] = field(default_factory=dict)
 
@@ -50,19 +50,19 @@ def digest(body: bytes) -> str:
 
 
 def test_a_part_that_rots_or_vanishes_is_had_anew_though_nobody_reads_it(nodes: KeepingNodes) -> None:
-    rotten, lost = LARGE + b"rotten", LARGE + b"lost"
-    for path, body in (("rotten", rotten), ("lost", lost)):
+    corrupt, lost = LARGE + b"corrupt", LARGE + b"lost"
+    for path, body in (("corrupt", corrupt), ("lost", lost)):
         assert nodes.put("n1", path, body).status == 201
-    nodes.wait_until_replicated("rotten", "lost")
+    nodes.wait_until_replicated("corrupt", "lost")
     files = nodes.parts("n2")
-    files[digest(rotten)].write_bytes(rotten[:-1] + b"!")
+    files[digest(corrupt)].write_bytes(corrupt[:-1] + b"!")
     files[digest(lost)].unlink()
     wait_until(lambda: read_files(nodes.disk("n2"), "slots/*/parts/*").get(files[digest(lost)]) == lost)
-    wait_until(lambda: read_files(nodes.disk("n2"), "slots/*/parts/*").get(files[digest(rotten)]) == rotten)
-    assert (nodes.disk("n2") / "rotten" / digest(rotten)).exists(), "the rotten file is kept for diagnosis"
+    wait_until(lambda: read_files(nodes.disk("n2"), "slots/*/parts/*").get(files[digest(corrupt)]) == corrupt)
+    assert (nodes.disk("n2") / "corrupt" / digest(corrupt)).exists(), "the corrupt file is kept for diagnosis"
     wait_until(lambda: nodes.counted("n2", "amberio_scrub")["repaired"] == 1)
     wait_until(lambda: nodes.counted("n2", "amberio_scrub")["bytes"] >= len(lost))
-    assert nodes.counted("n2", "amberio_scrub")["rotten"] == 1
+    assert nodes.counted("n2", "amberio_scrub")["corrupt"] == 1
 
 
 def test_a_small_body_that_rots_in_its_row_is_written_anew(nodes: KeepingNodes) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.storage.test_disk_lost import WAIT_S, back, life, row, started, wait_for_health_text
+from integration.storage.test_disk_lost import WAIT_S, back, disk_generation, row, started, wait_for_health_text
 from integration.storage.test_disks import TwoDisks
 from integration.support.cluster import Nodes, running, wait_until
 
@@ -83,7 +83,7 @@ def test_an_acknowledged_write_outlives_an_old_copy_of_a_replica_that_had_accept
         nodes.start("n1")
         back(nodes, "n2")
         assert [nodes.get(node, "p").body for node in nodes.names] == [b"new"] * 3
-        assert life(nodes, "n2") == 2
+        assert disk_generation(nodes, "n2") == 2
         assert list(nodes.disk("n2").glob("registers.db.old-copy-*")), "what was put back is kept"
 
 
@@ -131,7 +131,7 @@ def test_an_old_copy_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
         nodes.start("n2")
         assert list((nodes.disk("n2") / "b").glob("registers.db.old-copy-*")), "it is set aside"
         back(nodes, "n2")
-        assert [life(nodes, "n2", disk) for disk in ("a", "b")] == [2, 2]
+        assert [disk_generation(nodes, "n2", disk) for disk in ("a", "b")] == [2, 2]
         nodes.kill("n1")
         assert {nodes.get("n3", path).body for path in paths} == {b"new"}
 

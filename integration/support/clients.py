@@ -191,14 +191,14 @@ def bucket(place: Place, request: pytest.FixtureRequest) -> str:
 
 def plant(root: Path, count: int, seed: int = 1) -> dict[str, str]:
     """Create a tree of files with awkward names and 0 to 64 KiB each; return their relative names and MD5s."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     root.mkdir(parents=True, exist_ok=True)
     planted = {}
     for number in range(count):
         folder = root / f"folder {number % 7}" / AWKWARD[number // 7 % len(AWKWARD)] if number % 3 else root
         name = AWKWARD[number] if number < len(AWKWARD) else f"{number:06}"
-        size_bytes = (0, 1, chance.randrange(64 * 1024), chance.randrange(8 * 1024))[number % 4]
-        body = chance.randbytes(size_bytes)
+        size_bytes = (0, 1, rng.randrange(64 * 1024), rng.randrange(8 * 1024))[number % 4]
+        body = rng.randbytes(size_bytes)
         folder.mkdir(parents=True, exist_ok=True)
         (folder / name).write_bytes(body)
         planted[(folder / name).relative_to(root).as_posix()] = hashlib.md5(body).hexdigest()
@@ -236,10 +236,10 @@ def size_bytes(root: Path) -> int:
 
 def large_file(path: Path, size_bytes: int, seed: int = 1) -> str:
     """Write an incompressible file; return its MD5."""
-    chance, digest = random.Random(seed), hashlib.md5()
+    rng, digest = random.Random(seed), hashlib.md5()
     with path.open("wb") as file:
         for start in range(0, size_bytes, 16 * MIB):
-            piece = chance.randbytes(min(16 * MIB, size_bytes - start))
+            piece = rng.randbytes(min(16 * MIB, size_bytes - start))
             digest.update(piece)
             file.write(piece)
     return digest.hexdigest()
@@ -262,11 +262,11 @@ def md5s_of(path: Path, pieces: Iterable[tuple[int, int]]) -> list[str]:
 
 def spans(size_bytes: int, count: int, seed: int = 1) -> list[tuple[int, int]]:
     """`count` non-empty pieces of an object as (start, length), some of one byte, some at its ends."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     found = [(0, 1), (size_bytes - 1, 1), (0, min(size_bytes, 4096))]
     while len(found) < count:
-        start = chance.randrange(size_bytes)
-        found.append((start, min(size_bytes - start, 1 + chance.randrange(256 * 1024))))
+        start = rng.randrange(size_bytes)
+        found.append((start, min(size_bytes - start, 1 + rng.randrange(256 * 1024))))
     return found
 
 

@@ -23,7 +23,7 @@ with pytest.MonkeyPatch.context() as patch:
     messages, services = grpc.protos_and_services(PROTO.name)
 METHODS = messages.DESCRIPTOR.services_by_name["ObjectStore"].methods_by_name
 OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def credentials(key: str) -> dict[str, str]:
@@ -37,7 +37,7 @@ class Client:
     def __init__(self, channel: grpc.Channel, metadata: Mapping[str, str]) -> None:
         self.channel = channel
         self._stub = services.ObjectStoreStub(channel)
-        self._options = {"metadata": tuple(metadata.items()), "timeout": PATIENCE_S}
+        self._options = {"metadata": tuple(metadata.items()), "timeout": TIMEOUT_S}
 
     def call(self, method: str, path: str = "", **fields: object) -> Any:
         """A call with one request. `path` is `bucket/key`."""

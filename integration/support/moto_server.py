@@ -19,7 +19,7 @@ anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as
 upload."""
 
 XML = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{code}</Code><Message>as the test wants</Message></Error>"
-ANSWERS = {"throttle": (503, "SlowDown"), "fail": (500, "InternalError"), "refuse": (403, "InvalidAccessKeyId")}
+RESPONSES = {"throttle": (503, "SlowDown"), "fail": (500, "InternalError"), "refuse": (403, "InvalidAccessKeyId")}
 
 
 class Moto:
@@ -72,8 +72,8 @@ class Moto:
 
     def _answer(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         fault = self.trouble(environ)
-        if fault in ANSWERS:
-            status, code = ANSWERS[fault]
+        if fault in RESPONSES:
+            status, code = RESPONSES[fault]
             environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
             start_response(f"{status} {code}", [("Content-Type", "application/xml"), ("Retry-After", "0")])
             return [XML.format(code=code).encode()]

@@ -1,4 +1,4 @@
-"""A cluster with everything that has metrics, whose upkeep runs often, and a workload that touches most of it."""
+"""A cluster with everything that has metrics, whose maintenance runs often, and a workload that touches most of it."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from pathlib import Path
 from impl.access.auth.stages import SAMPLE_EVERY
 from impl.metrics import Family
 from impl.tests.moved import moved
-from integration.support.grpc_client import PATIENCE_S, GrpcNodes, credentials
+from integration.support.grpc_client import TIMEOUT_S, GrpcNodes, credentials
 from integration.support.s3_cluster import KEYS
 
 PART_BYTES = 100_000
@@ -32,7 +32,7 @@ class WatchedNodes(GrpcNodes):
             "directory": {"path": str(self.archive)},
             "mode": "write_back",
             "rules": [{"prefix": "local/", "mode": "none"}],
-            "request_life_s": 2,
+            "request_lifetime_s": 2,
             "evict_above_bytes": 1,
         }
         often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
@@ -107,7 +107,7 @@ class WatchedNodes(GrpcNodes):
 
     def assert_moved(self, *families: Family, by: Callable[[], object] = lambda: None) -> None:
         """Repeat `by` until each family has had a value other than 0 on a running node."""
-        still, end_s = {family.name for family in families}, time.monotonic() + PATIENCE_S
+        still, end_s = {family.name for family in families}, time.monotonic() + TIMEOUT_S
         while still:
             assert time.monotonic() < end_s, f"still 0: {sorted(still)}"
             by()
@@ -116,5 +116,5 @@ class WatchedNodes(GrpcNodes):
 
 
 def watched(root: Path) -> WatchedNodes:
-    """Three nodes. Few slots make a pass of the upkeep short."""
+    """Three nodes. Few slots make a pass of the maintenance short."""
     return WatchedNodes(root, 3, replication={"total_slots": 16}, limits={"cache_bytes": 4096})

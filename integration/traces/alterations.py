@@ -315,13 +315,13 @@ def used_before(site: Site) -> Any:
 
 IS_SEEN_BY_ITS_ETAG: Final = "found.present = (found.etag # 0)"
 UNCONDITIONAL: Final = "condition = Unchanged(looked[n].found)"
-KNOWN: Final = 'by # "told" => generation = knows[n]'
-FIRST: Final = 'by # "told" => isSettled = (generation = 1)'
+KNOWN: Final = 'by # "learned" => generation = knows[n]'
+FIRST: Final = 'by # "learned" => isFinalized = (generation = 1)'
 
 NOTHING_TO_SHIP: Final = "archived[n] = 0 => (generation = 0 \\/ ~isTiered)"
 
 ALTERATIONS: Final[list[Alteration]] = [
-    *stated("Restart", "promised", "accepted", "generation", "etag", "deleted", "versions", "archived", "settled"),
+    *stated("Restart", "promised", "accepted", "generation", "etag", "deleted", "versions", "archived", "finalized"),
     *group("Prepare"),
     Alteration("Prepare", "ballot", "another node's", of_another, "Owner(b) = c"),
     Alteration("Prepare", "ballot", "a claim's", lambda site: [0, site.entry.node], "~Claiming(b)"),
@@ -356,7 +356,7 @@ ALTERATIONS: Final[list[Alteration]] = [
     *carried("Adopt", "read", "ballot", "generation"),
     *stated("Adopt", "etag", "deleted", "versions", "write_id"),
     *found("Collect"),
-    *stated("Collect", "was_archived", "was_settled"),
+    *stated("Collect", "was_archived", "was_finalized"),
     Alteration("Collect", "is_tiered", "where nothing was shipped", lambda site: True, NOTHING_TO_SHIP).where(
         lambda site: site.fields["was_archived"] == 0 and found_a_write(site)
     ),
@@ -390,26 +390,26 @@ ALTERATIONS: Final[list[Alteration]] = [
     *group("Read"),
     *counted("Read"),
     *carried("Read", "read", "accepted", "generation"),
-    *carried("Look", "accepted", "generation"),
-    *stated("Look", "deleted"),
+    *carried("Probe", "accepted", "generation"),
+    *stated("Probe", "deleted"),
     Alteration(
-        "Look", "found_present", "the opposite", lambda site: not site.fields["found_present"], IS_SEEN_BY_ITS_ETAG
+        "Probe", "found_present", "the opposite", lambda site: not site.fields["found_present"], IS_SEEN_BY_ITS_ETAG
     ),
-    Alteration("Look", "found_etag", "none", lambda site: None, IS_SEEN_BY_ITS_ETAG),
-    Alteration("Look", "found_etag", "one where there is none", lambda site: FRESH_ETAG, IS_SEEN_BY_ITS_ETAG).where(
+    Alteration("Probe", "found_etag", "none", lambda site: None, IS_SEEN_BY_ITS_ETAG),
+    Alteration("Probe", "found_etag", "one where there is none", lambda site: FRESH_ETAG, IS_SEEN_BY_ITS_ETAG).where(
         lambda site: not site.fields["found_present"]
     ),
     # an object from outside may have any etag
     *(
         each.where(all_of(lambda site: bool(site.fields["found_present"]), has_effect("Ship")))
-        for each in carried("Look", "found_etag", at="Ship", its="condition_etag")
+        for each in carried("Probe", "found_etag", at="Ship", its="condition_etag")
         if each.variant == "another"
     ),
-    *(each.where(lambda site: site.fields["found_generation"] > 1) for each in carried("Look", "found_generation")),
-    Alteration("Look", "found_generation", "one where it is a stranger's", lambda site: 1, rule="causes").where(
+    *(each.where(lambda site: site.fields["found_generation"] > 1) for each in carried("Probe", "found_generation")),
+    Alteration("Probe", "found_generation", "one where it is a stranger's", lambda site: 1, rule="causes").where(
         lambda site: site.fields["found_generation"] == 0
     ),
-    Alteration("Look", "found_generation", "none", lambda site: 0, rule="causes"),
+    Alteration("Probe", "found_generation", "none", lambda site: 0, rule="causes"),
     *carried("Ship", "generation", "deleted", "found_present", "found_generation"),
     *(
         each.where(lambda site: site.fields["found_present"])
@@ -418,41 +418,41 @@ ALTERATIONS: Final[list[Alteration]] = [
     *stated("Ship", "etag"),
     *(instead("Ship", "condition", other, UNCONDITIONAL, condition="etag_is") for other in ("absent", "none")),
     *(instead("Ship", "condition", other, UNCONDITIONAL, condition="absent") for other in ("etag_is", "none")),
-    Alteration("Ship", "waited_ms", "too long", lambda site: site.fields["request_life_ms"], "inTime"),
-    Alteration("Ship", "request_life_ms", "too short", lambda site: site.fields["waited_ms"], "inTime").where(
+    Alteration("Ship", "waited_ms", "too long", lambda site: site.fields["request_lifetime_ms"], "inTime"),
+    Alteration("Ship", "request_lifetime_ms", "too short", lambda site: site.fields["waited_ms"], "inTime").where(
         lambda site: bool(site.fields["waited_ms"])
     ),
     *carried("Shipped", "generation"),
-    *stated("Confirm", "was_archived", "was_settled"),
-    *(each.where(lambda site: site.fields["by"] != "look") for each in carried("Confirm", "generation")),
+    *stated("Confirm", "was_archived", "was_finalized"),
+    *(each.where(lambda site: site.fields["by"] != "probe") for each in carried("Confirm", "generation")),
     *(
         Alteration("Confirm", "generation", f"by a look, {more:+}", plus("generation", more), KNOWN).where(
-            with_fields(by="look")
+            with_fields(by="probe")
         )
         for more in (1, -1)
     ),
     *(
         Alteration("Confirm", "by", f"{new} where it is {old}", always(new), rule="carries").where(with_fields(by=old))
-        for old in ("ship", "look", "told")
-        for new in ("ship", "look", "told")
+        for old in ("ship", "probe", "learned")
+        for new in ("ship", "probe", "learned")
         if new != old
     ),
-    *(each.where(with_fields(by="told")) for each in carried("Confirm", "is_settled")),
+    *(each.where(with_fields(by="learned")) for each in carried("Confirm", "is_finalized")),
     *(
         Alteration(
-            "Confirm", "is_settled", f"the opposite, by {by}", lambda site: not site.fields["is_settled"], FIRST
+            "Confirm", "is_finalized", f"the opposite, by {by}", lambda site: not site.fields["is_finalized"], FIRST
         ).where(with_fields(by=by))
-        for by in ("ship", "look")
+        for by in ("ship", "probe")
     ),
-    *stated("Settle", "was_archived", "was_settled"),
+    *stated("Finalize", "was_archived", "was_finalized"),
     *(
-        Alteration("Settle", "generation", f"{more:+}", plus("generation", more), "generation = archived[n]")
+        Alteration("Finalize", "generation", f"{more:+}", plus("generation", more), "generation = archived[n]")
         for more in (1, -1)
     ),
-    Alteration("Settle", "waited_ms", "too short", lambda site: site.fields["request_life_ms"] - 1, "waited"),
-    Alteration("Settle", "request_life_ms", "too long", lambda site: site.fields["waited_ms"] + 1, "waited"),
-    *stated("Doubt", "was_archived", "was_settled"),
-    *stated("Evict", "was_archived", "was_settled", "was_generation", "generation"),
+    Alteration("Finalize", "waited_ms", "too short", lambda site: site.fields["request_lifetime_ms"] - 1, "waited"),
+    Alteration("Finalize", "request_lifetime_ms", "too long", lambda site: site.fields["waited_ms"] + 1, "waited"),
+    *stated("Invalidate", "was_archived", "was_finalized"),
+    *stated("Evict", "was_archived", "was_finalized", "was_generation", "generation"),
     Alteration("Evict", "is_uploading", "an upload needs it", lambda _: True, "~isUploading"),
-    *carried("Answer", "generation"),
+    *carried("Respond", "generation"),
 ]

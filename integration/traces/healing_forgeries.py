@@ -179,13 +179,13 @@ def a_record_from_before_the_loss(story: HealingStory) -> None:
         story.lose("n1")
 
 
-@_against("Meet", "c # n")
+@_against("FenceDisk", "c # n")
 def a_node_that_learns_of_its_own_loss(story: HealingStory) -> None:
     story.prepare()
-    story.add(LOST, "Meet", story.lose(), of=LOST)
+    story.add(LOST, "FenceDisk", story.lose(), of=LOST)
 
 
-@_against("Meet", "reply'")
+@_against("FenceDisk", "reply'")
 def an_acknowledgement_that_counts_a_lost_vote(story: HealingStory) -> None:
     story.write(A, on=("n1", LOST))
     with _before_the_last_event(story):
@@ -209,7 +209,7 @@ def a_gathering_that_miscounts(story: HealingStory) -> None:
     story.gather(story.meet(story.lose()), counted=list(OTHERS))
 
 
-@_against("Gather", "MetAll(n)")
+@_against("Gather", "FencedByAll(n)")
 def a_gathering_before_all_know_of_the_loss(story: HealingStory) -> None:
     story.prepare()
     story.gather(story.meet(story.lose(), by=OTHERS))
@@ -222,7 +222,7 @@ def a_gathering_with_the_id_of_an_old_read(story: HealingStory) -> None:
     story.replace_disk()
 
 
-@_against("Back", "MetAll(n)")
+@_against("Back", "FencedByAll(n)")
 def back_before_all_know_of_the_loss(story: HealingStory) -> None:
     story.prepare()
     story.lose()
@@ -242,7 +242,7 @@ def back_with_an_answer_that_never_came(story: HealingStory) -> None:
 
 
 @_against("Back", "n \\in group.replicas => Cardinality")
-def back_with_too_few_answers(story: HealingStory) -> None:
+def back_with_too_few_responses(story: HealingStory) -> None:
     story.prepare()
     story.back(story.tell(story.replace_disk(), by=["n1"]))
 

@@ -30,7 +30,7 @@ class HealingStory(Story):
         return self.add(node, "Lose")
 
     def meet(self, lose: Entry, by: Sequence[str] = CLUSTER) -> list[Entry]:
-        return [self.add(node, "Meet", lose, of=lose.node) for node in by if node != lose.node]
+        return [self.add(node, "FenceDisk", lose, of=lose.node) for node in by if node != lose.node]
 
     def gather(self, meets: Sequence[Entry], **instead: Any) -> Entry:
         return self.add(LOST, "Gather", *meets, **{"read": GATHERING, "counted": _nodes(meets), **instead})
@@ -40,7 +40,7 @@ class HealingStory(Story):
         return self.gather(self.meet(self.lose()))
 
     def tell(self, gather: Entry, by: Sequence[str] = OTHERS) -> list[Entry]:
-        return [self.add(node, "Tell", gather, read=GATHERING) for node in by]
+        return [self.add(node, "Notify", gather, read=GATHERING) for node in by]
 
     def back(self, tells: Sequence[Entry], **instead: Any) -> Entry:
         self.nodes[LOST].promised = max(self.nodes[tell.node].promised or [] for tell in tells) or None

@@ -21,7 +21,7 @@ from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
 from impl.model import slot_of
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
 
 ROOT: Final = Path(__file__).parents[2]
@@ -31,7 +31,7 @@ LATER: Final = 1e7  # more than the number of events in a run
 SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec" / "register.toml")
-OF_A_LOST_DISK: Final = frozenset(("Lose", "Meet", "Gather", "Tell", "Rejoin", "Back"))
+OF_A_LOST_DISK: Final = frozenset(("Lose", "FenceDisk", "Gather", "Notify", "Rejoin", "Back"))
 OF_LEASES: Final = frozenset(("Grant", "Recall"))
 """Only buckets have these, and most changes of them are honest, too. healing_forgeries.py breaks each rule."""
 """Events that occur only in runs that lose a disk, or a row of one."""
@@ -178,8 +178,8 @@ def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Seq
 def run_of_simulator(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
     """Make a run with the same server code on simulated processes, network and disks."""
     shutil.rmtree(folder, ignore_errors=True)
-    places = RunPlaces(folder)
-    places.make()
-    report = simulate(scenarios.find(scenario), seed, places, mutants=mutants)
+    run_paths = RunPaths(folder)
+    run_paths.make()
+    report = simulate(scenarios.find(scenario), seed, run_paths, mutants=mutants)
     assert report.adequate, report.inadequate
     return folder

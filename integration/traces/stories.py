@@ -18,7 +18,7 @@ AFTER_RESTART: Final = 50
 Events before a restart are placed before those of real runs and events after it behind them, so that causes agree with
 each node's own order."""
 WRITE_QUORUM: Final = 2
-LIFE_MS: Final = 1_000_000
+LIFETIME_MS: Final = 1_000_000
 A: Final = "a" * 32
 B: Final = "b" * 32
 STRANGERS: Final = "c" * 32
@@ -35,7 +35,7 @@ class Node:
     deleted: bool = False
     versions: tuple[int, ...] = ()
     archived: int = 0
-    settled: bool = False
+    finalized: bool = False
     incarnation: int = 1
     head: dict[str, Any] | None = None
     """From its last look: the head that was read, and the object that was found."""
@@ -160,7 +160,7 @@ class Story:
         fields = {"read": name, "counted": list(NODES), "is_tiered": True, **self._was(node), **self._record(node)}
         at = self.nodes[node]
         at.accepted, at.generation, at.etag, at.deleted, at.versions = None, 0, None, False, ()
-        at.archived, at.settled = 0, False
+        at.archived, at.finalized = 0, False
         return self.add(node, "Collect", *reports, **{**fields, **instead})
 
     def _was(self, node: str) -> dict[str, Any]:
@@ -194,7 +194,7 @@ class Story:
             deleted=at.deleted,
             versions=list(at.versions),
             archived=at.archived,
-            settled=at.settled,
+            finalized=at.finalized,
         )
 
     # -- the archive ---------------------------------------------------------------------------------------------------
@@ -213,7 +213,7 @@ class Story:
             fields |= {"found_present": found is not None, "found_generation": 0, "found_etag": found}
         fields |= instead
         self.nodes[node].head = {**fields, "etag": self._head["etag"]}
-        return self.add(node, "Look", *causes, **fields)
+        return self.add(node, "Probe", *causes, **fields)
 
     def ship(self, node: str, look: Entry, **instead: Any) -> Entry:
         """Send the head of that look, to replace what the look found."""
@@ -222,11 +222,11 @@ class Story:
         fields = {name: seen.get(name) for name in names}
         fields["condition"] = "etag_is" if fields["found_present"] else "absent"
         fields["condition_etag"] = seen.get("found_etag")
-        fields |= {"waited_ms": LIFE_MS // 2, "request_life_ms": LIFE_MS}
+        fields |= {"waited_ms": LIFETIME_MS // 2, "request_lifetime_ms": LIFETIME_MS}
         return self.add(node, "Ship", look, **{**fields, **instead})
 
     def request(self, node: str, head: Entry, found: Entry | str | None = None) -> Entry:
-        """Look, then ship; return the Ship."""
+        """Probe, then ship; return the Ship."""
         return self.ship(node, self.look(node, head, found))
 
     def shipped(self, ship: Entry, **instead: Any) -> Entry:
@@ -234,24 +234,24 @@ class Story:
 
     def confirm(self, node: str, why: Entry, **instead: Any) -> Entry:
         """Confirm by an answer, by a look, or by another node's message, depending on the kind of cause."""
-        by = {"Shipped": "ship", "Look": "look"}.get(why.kind, "told")
+        by = {"Shipped": "ship", "Probe": "probe"}.get(why.kind, "learned")
         generation = why.fields["generation"]
-        settled = why.kind == "Settle" or (why.fields["is_settled"] if why.kind == "Confirm" else generation == 1)
-        fields = {"generation": generation, "by": by, "is_settled": settled, **self._record(node), **instead}
+        finalized = why.kind == "Finalize" or (why.fields["is_finalized"] if why.kind == "Confirm" else generation == 1)
+        fields = {"generation": generation, "by": by, "is_finalized": finalized, **self._record(node), **instead}
         at = self.nodes[node]
-        at.archived, at.settled = fields["generation"], fields["is_settled"]
+        at.archived, at.finalized = fields["generation"], fields["is_finalized"]
         return self.add(node, "Confirm", why, **fields)
 
-    def settle(self, node: str, look: Entry, **instead: Any) -> Entry:
-        fields = {"generation": self.nodes[node].archived, "waited_ms": LIFE_MS, "request_life_ms": LIFE_MS}
+    def finalize(self, node: str, look: Entry, **instead: Any) -> Entry:
+        fields = {"generation": self.nodes[node].archived, "waited_ms": LIFETIME_MS, "request_lifetime_ms": LIFETIME_MS}
         fields |= {**self._record(node), **instead}
-        self.nodes[node].settled = True
-        return self.add(node, "Settle", look, **fields)
+        self.nodes[node].finalized = True
+        return self.add(node, "Finalize", look, **fields)
 
     def doubt(self, node: str, look: Entry) -> Entry:
         record = self._record(node)
-        self.nodes[node].archived, self.nodes[node].settled = 0, False
-        return self.add(node, "Doubt", look, **record)
+        self.nodes[node].archived, self.nodes[node].finalized = 0, False
+        return self.add(node, "Invalidate", look, **record)
 
     def evict(self, node: str, **instead: Any) -> Entry:
         generation = self.nodes[node].generation
@@ -260,16 +260,16 @@ class Story:
 
     def answer(self, acknowledge: Entry, known: Entry, **instead: Any) -> Entry:
         fields = {"generation": acknowledge.fields["generation"], **instead}
-        return self.add(acknowledge.node, "Answer", acknowledge, known, **fields)
+        return self.add(acknowledge.node, "Respond", acknowledge, known, **fields)
 
     def archive(self, head: Entry, found: Entry | str | None = None, node: str = "n1") -> tuple[Entry, Entry]:
-        """Look, ship, get the answer, and record it; return the Ship and the Confirm."""
+        """Probe, ship, get the answer, and record it; return the Ship and the Confirm."""
         ship = self.request(node, head, found)
         return ship, self.confirm(node, self.shipped(ship))
 
     def _record(self, node: str) -> dict[str, Any]:
         at = self.nodes[node]
-        return {"was_archived": at.archived, "was_settled": at.settled}
+        return {"was_archived": at.archived, "was_finalized": at.finalized}
 
 
 def group() -> dict[str, Any]:
@@ -286,7 +286,7 @@ def honest_stories() -> list[Story]:
 
 
 def written_confirmed_and_evicted(story: Story) -> Story:
-    """The first generation is settled at once, the second after a while; one node learns of it late."""
+    """The first generation is finalized at once, the second after a while; one node learns of it late."""
     first = story.write(A)
     ship, confirm = story.archive(first)
     shipped = confirm.causes[0]
@@ -299,13 +299,13 @@ def written_confirmed_and_evicted(story: Story) -> Story:
     ship, confirm = story.archive(second, ship)
     story.answer(second, confirm.causes[0])
     story.confirm("n2", confirm)
-    settle = story.settle("n1", story.look("n1", story.read("n1"), ship))
-    story.confirm("n2", settle)
-    last = story.confirm("n3", settle)
+    finalize = story.finalize("n1", story.look("n1", story.read("n1"), ship))
+    story.confirm("n2", finalize)
+    last = story.confirm("n3", finalize)
     story.evict("n3")
     story.evict("n1")
     story.restart()
-    assert last.fields["is_settled"]
+    assert last.fields["is_finalized"]
     return story
 
 
@@ -314,8 +314,8 @@ def deleted_in_the_end(story: Story) -> Story:
     deleted = story.write(None)
     _, confirm = story.archive(deleted, ship)
     story.answer(deleted, confirm.causes[0])
-    settle = story.settle("n1", story.look("n1", story.read("n1")))
-    story.confirm("n3", settle)
+    finalize = story.finalize("n1", story.look("n1", story.read("n1")))
+    story.confirm("n3", finalize)
     story.restart()
     return story
 
@@ -325,16 +325,16 @@ def deleted_and_forgotten(story: Story) -> Story:
     ship, _ = story.archive(story.write(A))
     _, confirm = story.archive(story.write(None), ship)
     story.confirm("n2", confirm)
-    settle = story.settle("n1", story.look("n1", story.read("n1")))
+    finalize = story.finalize("n1", story.look("n1", story.read("n1")))
     story.collect("n1")
-    story.confirm("n2", settle)
-    story.confirm("n3", settle)
+    story.confirm("n2", finalize)
+    story.confirm("n3", finalize)
     story.collect("n3")
     story.collect("n2")
     ship, confirm = story.archive(story.write(A))
     for node in ("n2", "n3"):
         story.confirm(node, confirm)
-    story.settle("n1", story.look("n1", story.read("n1"), ship))
+    story.finalize("n1", story.look("n1", story.read("n1"), ship))
     story.evict("n1")
     story.restart()
     return story
@@ -348,7 +348,7 @@ def deleted_and_forgotten_where_there_is_no_archive(story: Story) -> Story:
     return story
 
 
-def answer_lost(story: Story) -> Story:
+def response_lost(story: Story) -> Story:
     """A node that gets no answer looks again; another node that looks finds out too."""
     first = story.write(A)
     ship = story.request("n1", first)
@@ -371,15 +371,15 @@ def same_bytes_again(story: Story) -> Story:
     story.doubt("n1", look)
     again = story.ship("n1", look)
     story.confirm("n1", story.shipped(again))
-    story.settle("n1", story.look("n1", story.read("n1"), again))
+    story.finalize("n1", story.look("n1", story.read("n1"), again))
     story.evict("n1")
-    story.settle("n3", story.look("n3", story.read("n3"), again))
+    story.finalize("n3", story.look("n3", story.read("n3"), again))
     assert second.fields["generation"] == 2 and third.fields["generation"] == 3
     return story
 
 
 def taken_away_from_outside(story: Story) -> Story:
-    """A settled object is deleted from outside, and is shipped again. An object put there from outside is replaced."""
+    """A finalized object is deleted from outside, and is shipped again. One put there from outside is replaced."""
     first = story.write(A)
     story.archive(first, STRANGERS)
     look = story.look("n1", story.read("n1"))
@@ -412,7 +412,7 @@ _HONEST: Final = (
     deleted_in_the_end,
     deleted_and_forgotten,
     deleted_and_forgotten_where_there_is_no_archive,
-    answer_lost,
+    response_lost,
     same_bytes_again,
     taken_away_from_outside,
     a_stranger_replaces_what_is_deleted,

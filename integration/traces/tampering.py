@@ -23,8 +23,8 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.models import Recorded, generations
-from checker.history.amberio.operations import HISTORY
 from checker.history.amberio.traced import DECIDED
+from checker.operations import HISTORY
 from checker.run_file import read_run_file
 from checker.trace.causes import CauseRules
 from checker.trace.load import load
@@ -180,7 +180,7 @@ def _another(field: str, value: Any, draw: random.Random) -> Any:
     return value
 
 
-def _answers_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
+def _responses_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
     """Two operations of one kind, with their answers swapped."""
     own = lines[at]
     answer = (
@@ -234,7 +234,7 @@ def tampered_files(records: Records, other: Records) -> Iterator[Tampered]:
 def tampered_operations(records: Records) -> Iterator[Tampered]:
     """Each kind of answer to clients: dropped, doubled, swapped with another, or with a field altered."""
     lines = records.operations
-    ways = _ways(lines[0].keys()) | {"answers swapped": _answers_swapped, "another time": _moved}
+    ways = _ways(lines[0].keys()) | {"answers swapped": _responses_swapped, "another time": _moved}
     for what in sorted(set(map(_called, lines))):
         places = [at for at, line in enumerate(lines) if _called(line) == what]
         for how, change in ways.items():

@@ -48,7 +48,7 @@ pytestmark = pytest.mark.deep
 CORRUPTIONS_MIN = 200
 # a lost disk concerns all paths of a run, and these corruptions one path each: see test_lost_traces.py
 OF_ONE_PATH = {kind: about for kind, about in MANIFEST.kinds.items() if kind not in OF_A_LOST_DISK | OF_LEASES}
-ALL_CARRIED = {"Shipped", "Answer"}  # their causes determine all their fields; test_stories.py alters the rest
+ALL_CARRIED = {"Shipped", "Respond"}  # their causes determine all their fields; test_stories.py alters the rest
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from checker.verdict import Verdict
 from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import register
 from tracegen.systems.amberio.watch.findings import look
@@ -48,10 +48,10 @@ def run_of(nodes: int, folder: Path) -> Path:
     """A run of a cluster of this size, in which nothing is found."""
     file = folder / "lost.toml"
     file.write_text(SCENARIO.format(nodes=nodes))
-    places = RunPlaces(folder / "run")
-    findings = look(places, simulate(scenarios.find(str(file)), 1, places))
+    run_paths = RunPaths(folder / "run")
+    findings = look(run_paths, simulate(scenarios.find(str(file)), 1, run_paths))
     assert not findings.found
-    return places.root
+    return run_paths.root
 
 
 @pytest.fixture(scope="module")
@@ -116,11 +116,11 @@ def one_fewer(line: Line) -> None:
 
 LIES: dict[str, tuple[Callable[[Traces], None], str]] = {
     "a loss of nothing": (changed("Lose", slots=[]), "causes"),
-    "a meeting with another node": (changed("Meet", of="n1"), "carries"),
-    "a meeting that nothing led to": (caused_by_what_was_before("Meet"), "causes"),
+    "a meeting with another node": (changed("FenceDisk", of="n1"), "carries"),
+    "a meeting that nothing led to": (caused_by_what_was_before("FenceDisk"), "causes"),
     "to gather when not all have met": (lambda traces: one_fewer(found(traces, "Gather")[0]), "disk["),
     "to gather for another question": (changed("Gather", read="another"), "carries"),
-    "to tell another question": (changed("Tell", read="another"), "carries"),
+    "to tell another question": (changed("Notify", read="another"), "carries"),
     "to be back by what one has told": (lambda traces: one_fewer(found(traces, "Back")[0]), "EnoughOthers"),
     "to be back by another question": (changed("Back", read="another"), "carries"),
     "to rejoin on the promise of one": (rejoin(one_fewer), "EnoughOthers"),

@@ -130,7 +130,7 @@ def test_traces_of_nodes_that_disagree_on_their_cluster_are_not_one_run(run: Pat
 def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
     file = run / "history.ndjson"
     file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
-    # the simulator writes run.json in the same way as other backends (carry_out)
+    # the simulator writes run.json in the same way as other backends (execute)
     verdict = verify(run, Options())
     assert verdict.status == "refused" and "run.json counts" in verdict.problems[0]
 

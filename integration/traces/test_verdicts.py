@@ -34,7 +34,7 @@ from tracegen.search.guide.coverage import OF_THE_ARCHIVE
 
 JUDGED: Final = str(Path(__file__).parent / "judged.toml")
 ONE_KEY: Final = str(Path(__file__).parent / "one-key.toml")
-PATIENCE_S: Final = 400  # for a busy machine
+TIMEOUT_S: Final = 400  # for a busy machine
 OF_A_KIND_MAX: Final = 300  # lines of a kind that are checked against the schema
 DAMAGED: Final = "n1.1.ndjson"
 
@@ -61,7 +61,7 @@ class CommandResult:
 def verify(run: Path, *options: str, **environment: str) -> CommandResult:
     command = [str(BIN / "checker"), "verify", str(run), "--junit", str(run / "junit.xml"), *options]
     environ = {**os.environ, **environment}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, cwd=ROOT, env=environ)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT, env=environ)
     return CommandResult(done.returncode, done.stdout, done.stderr, run)
 
 
@@ -349,7 +349,7 @@ def test_the_last_line_that_a_killed_process_left_half_written_is_left_out_and_r
 
 def test_a_directory_that_is_not_there_cannot_be_checked(tmp_path: Path) -> None:
     result = subprocess.run(
-        [BIN / "checker", "verify", tmp_path / "nowhere"], capture_output=True, text=True, timeout=PATIENCE_S, cwd=ROOT
+        [BIN / "checker", "verify", tmp_path / "nowhere"], capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT
     )
     assert result.returncode == 2
     assert f"could not check: {tmp_path / 'nowhere'}: is no run directory" in result.stdout

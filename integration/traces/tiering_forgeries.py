@@ -5,7 +5,7 @@ from typing import Final
 
 from integration.traces.forgeries import Forgery
 from integration.traces.recombination import Entry
-from integration.traces.stories import LIFE_MS, STRANGERS, A, B, Story
+from integration.traces.stories import LIFETIME_MS, STRANGERS, A, B, Story
 
 Script = Callable[[Story], object]
 _FORGERIES: Final[list[tuple[str, str, Script]]] = []
@@ -35,17 +35,17 @@ def _against(operator: str, part: str) -> Callable[[Script], Script]:
 # -- looks and requests ------------------------------------------------------------------------------------------------
 
 
-@_against("Look", "head.generation > 0")
+@_against("Probe", "head.generation > 0")
 def a_look_at_no_head(story: Story) -> None:
     story.look("n1", story.read_of_nothing())
 
 
-@_against("Look", "found.present = (found.etag # 0)")
+@_against("Probe", "found.present = (found.etag # 0)")
 def an_object_without_an_etag(story: Story) -> None:
     story.look("n1", story.write(A), found_present=True)
 
 
-@_against("Look", "found.generation > 0 => found.present")
+@_against("Probe", "found.generation > 0 => found.present")
 def a_generation_of_nothing(story: Story) -> None:
     first = story.write(A)
     ship = story.request("n1", first)
@@ -53,7 +53,7 @@ def a_generation_of_nothing(story: Story) -> None:
     assert look.fields["found_generation"] == 1
 
 
-@_against("Look", "found.generation > 0 => found.generation \\in sent")
+@_against("Probe", "found.generation > 0 => found.generation \\in sent")
 def an_object_that_nobody_sent(story: Story) -> None:
     """The deletion of this generation was sent, and a deletion writes no object."""
     ship, _ = story.archive(story.write(A))
@@ -76,25 +76,25 @@ def a_deletion_of_nothing(story: Story) -> None:
 
 @_against("Ship", "inTime")
 def a_request_for_what_was_read_too_long_ago(story: Story) -> None:
-    story.ship("n1", story.look("n1", story.write(A)), waited_ms=LIFE_MS // 2 + 1)
+    story.ship("n1", story.look("n1", story.write(A)), waited_ms=LIFETIME_MS // 2 + 1)
 
 
-@_against("Ship", "looked' = [looked EXCEPT ![n] = NoLook]")
+@_against("Ship", "looked' = [looked EXCEPT ![n] = NoProbe]")
 def two_requests_on_one_look(story: Story) -> None:
     look = story.look("n1", story.write(A))
     story.ship("n1", look)
     story.ship("n1", look)
 
 
-@_against("Look", "shipping' = [shipping EXCEPT ![n] = 0]")
-def an_answer_after_another_look(story: Story) -> None:
+@_against("Probe", "shipping' = [shipping EXCEPT ![n] = 0]")
+def an_response_after_another_look(story: Story) -> None:
     ship = story.request("n1", story.write(A))
     story.look("n1", story.read("n1"))
     story.shipped(ship)
 
 
 @_against("Shipped", "generation > 0")
-def an_answer_of_nothing(story: Story) -> None:
+def an_response_of_nothing(story: Story) -> None:
     ship = story.request("n1", story.write(A))
     story.shipped(ship)
     story.shipped(ship, generation=0)
@@ -109,23 +109,23 @@ def _second_shipped(story: Story) -> tuple[Entry, Entry]:
     return story.archive(story.write(B), ship)
 
 
-@_against("Confirm", 'by # "told" => generation = knows[n]')
+@_against("Confirm", 'by # "learned" => generation = knows[n]')
 def a_record_of_what_was_only_sent(story: Story) -> None:
     ship = story.request("n1", story.write(A))
-    story.confirm("n1", ship, by="ship", is_settled=True)
+    story.confirm("n1", ship, by="ship", is_finalized=True)
 
 
-@_against("Confirm", 'by = "told" => [generation |-> generation, settled |-> isSettled] \\in recorded')
+@_against("Confirm", 'by = "learned" => [generation |-> generation, finalized |-> isFinalized] \\in recorded')
 def a_record_that_no_node_sent(story: Story) -> None:
     _, confirm = story.archive(story.write(A))
     story.confirm("n2", confirm, generation=2)
 
 
-@_against("Confirm", 'by # "told" => isSettled = (generation = 1)')
+@_against("Confirm", 'by # "learned" => isFinalized = (generation = 1)')
 def a_record_that_is_settled_by_an_answer(story: Story) -> None:
     ship, _ = story.archive(story.write(A))
     shipped = story.shipped(story.request("n1", story.write(B), ship))
-    story.confirm("n1", shipped, is_settled=True)
+    story.confirm("n1", shipped, is_finalized=True)
 
 
 @_against("Confirm", "generation = archived[n]")
@@ -136,64 +136,64 @@ def a_record_of_what_is_older(story: Story) -> None:
     story.confirm("n2", first)
 
 
-@_against("Confirm", "isSettled")
+@_against("Confirm", "isFinalized")
 def a_record_once_more(story: Story) -> None:
     _, second = _second_shipped(story)
     story.confirm("n2", second)
     story.confirm("n2", second)
 
 
-@_against("Confirm", "~settled[n]")
-def a_settled_record_once_more(story: Story) -> None:
+@_against("Confirm", "~finalized[n]")
+def a_finalized_record_once_more(story: Story) -> None:
     _, confirm = story.archive(story.write(A))
     story.confirm("n2", confirm)
     story.confirm("n2", confirm)
 
 
-@_against("Settle", "waited")
-def settled_before_its_time(story: Story) -> None:
+@_against("Finalize", "waited")
+def finalized_before_its_time(story: Story) -> None:
     ship, _ = _second_shipped(story)
-    story.settle("n1", story.look("n1", story.read("n1"), ship), waited_ms=LIFE_MS - 1)
+    story.finalize("n1", story.look("n1", story.read("n1"), ship), waited_ms=LIFETIME_MS - 1)
 
 
-@_against("Settle", "generation > 0")
-def settled_nothing(story: Story) -> None:
-    story.settle("n1", story.look("n1", story.write(A)))
+@_against("Finalize", "generation > 0")
+def finalized_nothing(story: Story) -> None:
+    story.finalize("n1", story.look("n1", story.write(A)))
 
 
-@_against("Settle", "generation = archived[n]")
+@_against("Finalize", "generation = archived[n]")
 def settled_what_is_no_more_on_record(story: Story) -> None:
     ship, confirm = _second_shipped(story)
     story.confirm("n2", confirm)
     look = story.look("n2", story.read("n2"), ship)
     _, third = story.archive(story.write(A), ship)
     story.confirm("n2", third)
-    story.settle("n2", look, generation=2)
+    story.finalize("n2", look, generation=2)
 
 
-@_against("Settle", "~settled[n]")
-def settled_twice(story: Story) -> None:
+@_against("Finalize", "~finalized[n]")
+def finalized_twice(story: Story) -> None:
     ship, _ = _second_shipped(story)
     look = story.look("n1", story.read("n1"), ship)
-    story.settle("n1", look)
-    story.settle("n1", look)
+    story.finalize("n1", look)
+    story.finalize("n1", look)
 
 
-@_against("Settle", "Shows(looked[n]) = generation")
-def settled_what_is_gone(story: Story) -> None:
+@_against("Finalize", "Shows(looked[n]) = generation")
+def finalized_what_is_gone(story: Story) -> None:
     _second_shipped(story)
-    story.settle("n1", story.look("n1", story.read("n1")))
+    story.finalize("n1", story.look("n1", story.read("n1")))
 
 
-@_against("Settle", "looked[n].record = generation")
+@_against("Finalize", "looked[n].record = generation")
 def settled_by_a_look_from_before(story: Story) -> None:
     ship, _ = _second_shipped(story)
     look = story.look("n2", story.read("n2"), ship)
     story.confirm("n2", look)
-    story.settle("n2", look)
+    story.finalize("n2", look)
 
 
-@_against("Doubt", "looked[n] # NoLook")
+@_against("Invalidate", "looked[n] # NoProbe")
 def a_doubt_without_a_look(story: Story) -> None:
     """The Ship has used up the look."""
     ship, _ = story.archive(story.write(A))
@@ -202,7 +202,7 @@ def a_doubt_without_a_look(story: Story) -> None:
     story.doubt("n1", look)
 
 
-@_against("Doubt", "Shows(looked[n]) < archived[n]")
+@_against("Invalidate", "Shows(looked[n]) < archived[n]")
 def a_doubt_of_what_is_there(story: Story) -> None:
     ship, _ = story.archive(story.write(A))
     story.doubt("n1", story.look("n1", story.read("n1"), ship))
@@ -218,7 +218,7 @@ def a_disk_without_what_is_not_archived(story: Story) -> None:
     story.evict("n1")
 
 
-@_against("Evict", "settled[n]")
+@_against("Evict", "finalized[n]")
 def a_disk_without_what_is_not_settled(story: Story) -> None:
     _second_shipped(story)
     story.evict("n1")
@@ -236,7 +236,7 @@ def a_disk_without_a_version_that_has_a_name(story: Story) -> None:
     story.evict("n1")
 
 
-@_against("Answer", "knows[n] >= generation")
+@_against("Respond", "knows[n] >= generation")
 def a_client_that_is_answered_too_early(story: Story) -> None:
     first = story.write(A)
     story.request("n1", first)
@@ -260,8 +260,8 @@ def forgotten_when_the_object_is_there(story: Story) -> None:
     story.collect("n1")
 
 
-@_against("ForgetRecord", "archived[n] > 0 => (generation = 0 \\/ settled[n])")
-def forgotten_before_it_is_settled(story: Story) -> None:
+@_against("ForgetRecord", "archived[n] > 0 => (generation = 0 \\/ finalized[n])")
+def forgotten_before_it_is_finalized(story: Story) -> None:
     ship, _ = story.archive(story.write(A))
     story.archive(story.write(None), ship)
     story.collect("n1")
@@ -270,7 +270,7 @@ def forgotten_before_it_is_settled(story: Story) -> None:
 # -- over a restart ----------------------------------------------------------------------------------------------------
 
 
-@_against("Forget", "looked' = [looked EXCEPT ![n] = NoLook]")
+@_against("Forget", "looked' = [looked EXCEPT ![n] = NoProbe]")
 def a_look_from_before_a_restart(story: Story) -> None:
     look = story.look("n1", story.write(A))
     seen = story.nodes["n1"].head

@@ -246,7 +246,7 @@ GiveUp(o) ==
     /\ UNCHANGED <<logVars, archiveVars, node, acked>>
 
 (* The present of request o is sequence number s.                          *)
-Answer(o, s) ==
+Respond(o, s) ==
     /\ s \in request[o]..Len(log)
     /\ GiveUp(o)
 =============================================================================

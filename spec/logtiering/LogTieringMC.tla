@@ -108,7 +108,7 @@ Clients ==
        /\ LET o == Cardinality(DOMAIN begun) + 1 IN Begin(o) /\ begun' = (o :> Len(Writes(AnyKey, Len(log)))) @@ begun
        /\ UNCHANGED <<basis, replies>>
     \/ /\ \E o \in DOMAIN request, n \in Node :
-              Answer(o, node[n].applied) /\ replies' = (o :> node[n].applied) @@ replies
+              Respond(o, node[n].applied) /\ replies' = (o :> node[n].applied) @@ replies
        /\ UNCHANGED <<basis, begun>>
 
 ClientsSpec == Start(<<>>, 0) /\ [][Clients]_all
@@ -122,7 +122,7 @@ Line(s) == [i \in DOMAIN Writes(AnyKey, s) |->
                    condition |-> IF basis[entry] = 0 THEN "absent" ELSE "etag_is"]]
 
 Linear == INSTANCE LinearRegister
-    WITH Operation <- Reads, writes <- Line(Len(log)), answered <- [o \in DOMAIN replies |-> Line(replies[o])]
+    WITH Operation <- Reads, writes <- Line(Len(log)), responded <- [o \in DOMAIN replies |-> Line(replies[o])]
 
 Linearizable == Linear!Spec
 

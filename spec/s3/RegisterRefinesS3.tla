@@ -56,7 +56,7 @@ Acknowledged(n) ==
                 etag |-> BodyAfter(n), version |-> 0]]
 
 InFlight ==
-    [o \in DOMAIN begun \ DOMAIN answered |-> Pending(Get(1), begun[o])]
+    [o \in DOMAIN begun \ DOMAIN responded |-> Pending(Get(1), begun[o])]
     @@ CASE steps % 3 = 0 -> <<>>
          [] steps % 3 = 1 -> Writer :> Pending(RequestOf(writes[Applied + 1]), Applied)
          [] steps % 3 = 2 -> Writer :> Acknowledged(Applied)
@@ -75,8 +75,8 @@ ReplyAfter(n) ==
     ELSE [status |-> 404]
 
 GivesRepliesOfS3 ==
-    [][\A o \in DOMAIN answered' \ DOMAIN answered :
-           ReplyAfter(Len(answered'[o])) \in S3!Replies(o)]_answered
+    [][\A o \in DOMAIN responded' \ DOMAIN responded :
+           ReplyAfter(Len(responded'[o])) \in S3!Replies(o)]_answered
 
 THEOREM ARegisterIsAKeyOfABucket == Stuttering => TakesStepsOfS3 /\ GivesRepliesOfS3
 =============================================================================

@@ -78,8 +78,8 @@ Written(s, k, body, id) ==
 (* has been in since the request was sent.                                 *)
 
 Status(code) == [status |-> code]
-Answer(reply) == { [reply |-> reply] }
-Refuse(code) == Answer(Status(code))
+Respond(reply) == { [reply |-> reply] }
+Refuse(code) == Respond(Status(code))
 Change(s, reply) == { [reply |-> reply, store |-> s] }
 IsWrite(outcome) == "store" \in DOMAIN outcome
 
@@ -114,10 +114,10 @@ DeleteObject(s, r, id) ==
 (* r.range is <<first, last>>, counted from 1, or <<>>.  It may reach beyond the end. *)
 Serve(r, body) ==
     LET last == IF r.range[2] < Len(body) THEN r.range[2] ELSE Len(body) IN
-    IF r.op = "HeadObject" THEN Answer([status |-> 200, etag |-> body])
-    ELSE IF r.range = <<>> THEN Answer([status |-> 200, etag |-> body, body |-> body])
+    IF r.op = "HeadObject" THEN Respond([status |-> 200, etag |-> body])
+    ELSE IF r.range = <<>> THEN Respond([status |-> 200, etag |-> body, body |-> body])
     ELSE IF r.range[1] > Len(body) THEN Refuse(416)
-    ELSE Answer([status |-> 206, etag |-> body, body |-> SubSeq(body, r.range[1], last)])
+    ELSE Respond([status |-> 206, etag |-> body, body |-> SubSeq(body, r.range[1], last)])
 
 (* Also HeadObject.  The only condition is If-Match. *)
 GetObject(s, r) ==
@@ -176,7 +176,7 @@ CompleteMultipartUpload(s, r, id) ==
         ELSE Provided(r, Current(s, r.key), completed \cup superseded)
 
 AbortMultipartUpload(s, r) ==
-    IF IsOpen(s, r) THEN Change(Closed(s, r), Status(204)) ELSE Refuse(404) \cup Answer(Status(204))
+    IF IsOpen(s, r) THEN Change(Closed(s, r), Status(204)) ELSE Refuse(404) \cup Respond(Status(204))
 
 -----------------------------------------------------------------------------
 (* Lists.  r.prefix is the set of the keys that begin with the prefix. *)
@@ -197,18 +197,18 @@ ListObjects(seen, r) ==
             { Page(all, n, TRUE) : n \in { m \in 0..Len(all) : m <= r.limit } }
             \cup IF Len(all) <= r.limit THEN { Page(all, Len(all), FALSE) } ELSE {}
         listings == Listings(seen, { k \in r.prefix : k > r.after })
-    IN  UNION { Answer(page) : page \in UNION { Pages(all) : all \in listings } }
+    IN  UNION { Respond(page) : page \in UNION { Pages(all) : all \in listings } }
 
 (* Of one key, newest first.  SDKs return versions and delete markers as separate lists. *)
 ListObjectVersions(s, r) ==
     LET all == Reverse(s.versions[r.key]) IN
-    Answer([status   |-> 200,
-            versions |-> SelectSeq(all, LAMBDA v : v.body # NoBody),
-            markers  |-> SelectSeq(all, LAMBDA v : v.body = NoBody),
-            latest   |-> Latest(s, r.key).id])
+    Respond([status   |-> 200,
+             versions |-> SelectSeq(all, LAMBDA v : v.body # NoBody),
+             markers  |-> SelectSeq(all, LAMBDA v : v.body = NoBody),
+             latest   |-> Latest(s, r.key).id])
 
 ListMultipartUploads(s, r) ==
-    Answer([status |-> 200, uploads |-> { u \in DOMAIN s.uploads : s.uploads[u].key \in r.prefix }])
+    Respond([status |-> 200, uploads |-> { u \in DOMAIN s.uploads : s.uploads[u].key \in r.prefix }])
 
 -----------------------------------------------------------------------------
 (* The bucket itself. *)

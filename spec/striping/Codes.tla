@@ -19,16 +19,16 @@ Groups(c) == 0..(c.local - 1)
 Members(c, g) == {i \in 0..(c.k - 1) : i \div (c.k \div c.local) = g} \cup {c.k + g}
 
 (* The shards I, and each one that is the only one missing in its group.   *)
-Mended(c, I) == I \cup UNION {Members(c, g) : g \in {h \in Groups(c) : Cardinality(Members(c, h) \ I) = 1}}
+Repaired(c, I) == I \cup UNION {Members(c, g) : g \in {h \in Groups(c) : Cardinality(Members(c, h) \ I) = 1}}
 
 (* The local parities add up to one more global parity, so they count as   *)
 (* one if all are known (Huang, Chen and Li, Pyramid Codes, 2007).         *)
 Decodable(c, I) ==
-    LET known == Mended(c, I)
+    LET known == Repaired(c, I)
         extra == IF c.local > 0 /\ \A g \in Groups(c) : c.k + g \in known THEN 1 ELSE 0
     IN  Cardinality(known \cap ((0..(c.k - 1)) \cup Globals(c))) + extra >= c.k
 
-CanRebuild(c, I, wanted) == wanted \subseteq Mended(c, I) \/ Decodable(c, I)
+CanRebuild(c, I, wanted) == wanted \subseteq Repaired(c, I) \/ Decodable(c, I)
 
 (* How many shards of a whole stripe may be lost, whichever they are.      *)
 Tolerance(c) == c.m + Min(c.local, 1)

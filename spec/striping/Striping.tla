@@ -34,7 +34,7 @@ EXTENDS Codes
 
 VARIABLES
     disk,       \* the copies <<node, index>> that are fsynced
-    rotten,     \* those of them that no longer match their checksum
+    corrupt,     \* those of them that no longer match their checksum
     wrong,      \* those that match it, but are not what the client's bytes encode to
     tainted,    \* the tasks that have computed such shards
     seen,       \* <<task, copy>>: the holder has told the task that it has the copy
@@ -45,11 +45,11 @@ VARIABLES
     named,      \* the replicas with an accepted head that names the stripe
     denied      \* <<task, replica>>: the replica has told the task that it has no use for the stripe
 
-files == <<disk, rotten, wrong>>
+files == <<disk, corrupt, wrong>>
 vars == <<files, tainted, seen, verified, marks, pins, admits, named, denied>>
 
 Init ==
-    /\ disk = {} /\ rotten = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
+    /\ disk = {} /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
     /\ marks = {} /\ pins = {} /\ admits = {} /\ named = {} /\ denied = {}
 
 Of(t, pairs) == {p[2] : p \in {q \in pairs : q[1] = t}}
@@ -60,11 +60,11 @@ Unmarked(S) == {p \in marks : p[2] \notin S}
 (* Holders.                                                                *)
 
 (* A shard's name says what it must contain, so to store it twice, or on   *)
-(* two nodes, is harmless.  A good copy is kept, a rotten one replaced.    *)
+(* two nodes, is harmless.  A good copy is kept, a corrupt one replaced.    *)
 StoreShard(t, s) ==
     /\ disk' = disk \cup {s}
-    /\ rotten' = rotten \ {s}
-    /\ wrong' = IF t \in tainted /\ s \notin disk \ rotten THEN wrong \cup {s} ELSE wrong
+    /\ corrupt' = corrupt \ {s}
+    /\ wrong' = IF t \in tainted /\ s \notin disk \ corrupt THEN wrong \cup {s} ELSE wrong
     /\ seen' = seen \cup {<<t, s>>}
     /\ marks' = Unmarked({s})
     /\ UNCHANGED <<tainted, verified, pins, admits, named, denied>>
@@ -77,7 +77,7 @@ FindShards(t, S) ==
     /\ UNCHANGED <<files, tainted, verified, pins, admits, named, denied>>
 
 VerifyShards(t, S) ==
-    /\ S \subseteq disk \ rotten
+    /\ S \subseteq disk \ corrupt
     /\ verified' = verified \cup ({t} \X S)
     /\ marks' = Unmarked(S)     \* the asker may delete its own
     /\ UNCHANGED <<files, tainted, seen, pins, admits, named, denied>>
@@ -126,9 +126,9 @@ Unname(r) ==
 (* Repair.  A source that is wanted itself is simply copied.               *)
 RebuildShards(t, c, sources, wanted) ==
     /\ sources \subseteq disk
-    /\ sources \cap rotten = {}
+    /\ sources \cap corrupt = {}
     /\ CanRebuild(c, IndexesOf(sources), wanted)
-    /\ tainted' = IF sources \cap (rotten \cup wrong) = {} THEN tainted ELSE tainted \cup {t}
+    /\ tainted' = IF sources \cap (corrupt \cup wrong) = {} THEN tainted ELSE tainted \cup {t}
     /\ UNCHANGED <<files, seen, verified, marks, pins, admits, named, denied>>
 
 -----------------------------------------------------------------------------
@@ -141,7 +141,7 @@ MarkShard(t, s) ==
 
 Delete(S) ==
     /\ disk' = disk \ S
-    /\ rotten' = rotten \ S
+    /\ corrupt' = corrupt \ S
     /\ wrong' = wrong \ S
     /\ marks' = Unmarked(S)
     /\ UNCHANGED <<tainted, seen, verified, pins, admits, named, denied>>
@@ -178,14 +178,14 @@ Crash(n) ==
 
 LoseDisk(n) == Delete({s \in disk : s[1] = n})
 
-Rot(s) ==
-    /\ s \in disk \ rotten
-    /\ rotten' = rotten \cup {s}
+Corrupt(s) ==
+    /\ s \in disk \ corrupt
+    /\ corrupt' = corrupt \cup {s}
     /\ UNCHANGED <<disk, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
 
 (* A holder was killed between an fsync and its reply, or a power cut has  *)
 (* undone a deletion.                                                      *)
 Reappear(S) ==
     /\ disk' = disk \cup S
-    /\ UNCHANGED <<rotten, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
+    /\ UNCHANGED <<corrupt, wrong, tainted, seen, verified, marks, pins, admits, named, denied>>
 =============================================================================

@@ -32,12 +32,12 @@ own == <<writer, admitted, rebuilt, ghosts>>
 Code == [k |-> K, local |-> Local, m |-> M]
 Node == 0..(Nodes - 1)
 Home == {<<i, i>> : i \in Indexes(Code)}
-Good == disk \ (rotten \cup wrong)
+Good == disk \ (corrupt \cup wrong)
 
 MCInit ==
     /\ IF IsWritten
        THEN /\ disk = Home /\ named = Replica
-            /\ rotten = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
+            /\ corrupt = {} /\ wrong = {} /\ tainted = {} /\ seen = {} /\ verified = {}
             /\ marks = {} /\ pins = {} /\ admits = {} /\ denied = {}
        ELSE Init
     /\ writer = IF IsWritten THEN "acknowledged" ELSE "idle"
@@ -115,7 +115,7 @@ Retire(t) ==
 
 Lose ==
     /\ faults < LossesMax
-    /\ \E s \in disk : LoseDisk(s[1]) \/ Rot(s)
+    /\ \E s \in disk : LoseDisk(s[1]) \/ Corrupt(s)
     /\ faults' = faults + 1
     /\ losses' = losses + 1
     /\ UNCHANGED <<writer, admitted, rebuilt, collected, spare>>

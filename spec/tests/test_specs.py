@@ -35,8 +35,8 @@ def test_a_model_holds_with_the_promised_number_of_states(bounded: model.Model) 
     ("suite", "twin"),
     [pytest.param(suite, twin, id=f"{spec}-{twin.name}") for spec, suite in SUITES.items() for twin in suite.twins],
 )
-def test_a_twin_is_refuted(suite: model.Suite, twin: model.Twin) -> None:
-    result = model.check_twin(tlc.locate(), suite.model(twin.model), twin, workers=1, timeout_s=TIMEOUT_S)
+def test_a_twin_is_refuted(suite: model.Suite, twin: model.SpecMutant) -> None:
+    result = model.check_mutant(tlc.locate(), suite.model(twin.model), twin, workers=1, timeout_s=TIMEOUT_S)
     assert (result.fault, result.cannot) == (None, None)
 
 

@@ -101,7 +101,7 @@ Commit(c) ==
         /\ calls' = [calls EXCEPT ![c] = [step |-> "committed", found |-> None]]
         /\ UNCHANGED <<lease, silent, cache, request, revoked>>
 
-Answer(c) ==
+Respond(c) ==
     /\ ~c.activates
     /\ calls[c].step = "committed"
     /\ revoked' = revoked \cup {c.key}
@@ -129,7 +129,7 @@ Lookup(n) ==
 Next ==
     \/ Tick
     \/ \E n \in Node : Contact(n) \/ Release(n) \/ Lookup(n)
-    \/ \E c \in Call : Authorize(c) \/ Commit(c) \/ Answer(c)
+    \/ \E c \in Call : Authorize(c) \/ Commit(c) \/ Respond(c)
     \/ \E k \in Key, isSession \in BOOLEAN : Begin(k, isSession)
 
 Spec == Init /\ [][Next]_vars
@@ -152,7 +152,7 @@ NothingRevokedIsAdmitted == request.step = "admitted" => ~request.late
 CutOffNodesStop == request.step = "admitted" => request.silent < Bound
 
 THEOREM EachVariableHasItsType == Spec => []TypeOK
-THEOREM AnAnsweredRevocationIsNeverUndone == Spec => []RevocationsLast
+THEOREM AnAcknowledgedRevocationIsNeverUndone == Spec => []RevocationsLast
 THEOREM NoNodeAdmitsARevokedKeyOrItsSessions == Spec => []NothingRevokedIsAdmitted
 THEOREM ANodeThatIsCutOffStopsAdmittingWithinALease == Spec => []CutOffNodesStop
 =============================================================================

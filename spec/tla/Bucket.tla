@@ -83,15 +83,15 @@ Write(w) ==
 (* created again, the write must not report success: another write that found no bucket may have  *)
 (* overwritten the object, and then undone both.  Nor can it undo itself: it may have overwritten *)
 (* something that was acknowledged in the new bucket.  So it reports an unknown outcome.          *)
-Answer(w) == IF bucket.creation = writer[w].creation THEN "acknowledged" ELSE "unknown"
+Response(w) == IF bucket.creation = writer[w].creation THEN "acknowledged" ELSE "unknown"
 
 (* The second read of the bucket.  If there is no mark, a client that      *)
 (* deletes the bucket marks it later, and then lists what is written here. *)
-Look(w) ==
+Revalidate(w) ==
     /\ writer[w].step = "written"
     /\ writer' = [writer EXCEPT
            ![w].step =
-               IF ~bucket.live THEN "gone" ELSE IF bucket.marked THEN "marked" ELSE Answer(w),
+               IF ~bucket.live THEN "gone" ELSE IF bucket.marked THEN "marked" ELSE Response(w),
            ![w].seen = bucket.etag]
     /\ UNCHANGED <<bucket, object, deleter>>
 
@@ -101,7 +101,7 @@ Unmark(w) ==
     LET isSame == bucket.live /\ bucket.etag = writer[w].seen IN
     /\ writer[w].step = "marked"
     /\ bucket' = IF isSame THEN Rewritten(FALSE) ELSE bucket
-    /\ writer' = [writer EXCEPT ![w].step = IF isSame THEN Answer(w) ELSE "written"]
+    /\ writer' = [writer EXCEPT ![w].step = IF isSame THEN Response(w) ELSE "written"]
     /\ UNCHANGED <<object, deleter>>
 
 (* Conditional, because another client may have written *)
@@ -160,13 +160,13 @@ Removed == [bucket EXCEPT !.live = FALSE, !.marked = FALSE]
 
 (* If a write has removed the mark, the client begins again. *)
 Delete(d) ==
-    LET met == bucket.live /\ bucket.etag = deleter[d].mark IN
+    LET found == bucket.live /\ bucket.etag = deleter[d].mark IN
     /\ deleter[d].step = "listing"
     /\ deleter[d].listed = Key
-    /\ bucket' = IF met THEN Removed ELSE bucket
+    /\ bucket' = IF found THEN Removed ELSE bucket
     /\ deleter' = [deleter EXCEPT
-           ![d].step = IF met THEN "idle" ELSE "begun",
-           ![d].creation = IF met THEN 0 ELSE @,
+           ![d].step = IF found THEN "idle" ELSE "begun",
+           ![d].creation = IF found THEN 0 ELSE @,
            ![d].mark = 0,
            ![d].listed = {}]
     /\ UNCHANGED <<object, writer>>
@@ -174,7 +174,7 @@ Delete(d) ==
 Next ==
     \/ Create
     \/ \E k \in Key : Remove(k)
-    \/ \E w \in Writer : Begin(w) \/ Write(w) \/ Look(w) \/ Unmark(w) \/ TakeBack(w)
+    \/ \E w \in Writer : Begin(w) \/ Write(w) \/ Revalidate(w) \/ Unmark(w) \/ TakeBack(w)
     \/ \E d \in Deleter :
            Request(d) \/ Miss(d) \/ Mark(d) \/ Keep(d) \/ Delete(d) \/ \E k \in Key : List(d, k)
 

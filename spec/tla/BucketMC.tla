@@ -27,7 +27,7 @@ MCNext ==
     \/ \E k \in Key : MCRemove(k)
     \/ UNCHANGED removed /\
          ( \/ Create
-           \/ \E w \in Writer : Begin(w) \/ Write(w) \/ Look(w) \/ Unmark(w) \/ TakeBack(w)
+           \/ \E w \in Writer : Begin(w) \/ Write(w) \/ Revalidate(w) \/ Unmark(w) \/ TakeBack(w)
            \/ \E d \in Deleter :
                   \/ Request(d) \/ Miss(d) \/ Mark(d) \/ Keep(d) \/ Delete(d)
                   \/ \E k \in Key : List(d, k) )

@@ -19,21 +19,21 @@
 EXTENDS Healing
 
 VARIABLES
-    mark,          \* [Node -> number]  durable: how far each disk has come
+    watermark,          \* [Node -> number]  durable: how far each disk has come
     seen,          \* [Node -> [Node -> number]]  durable: the highest mark that a node has seen of
                    \* another one's disk
     copy,          \* [Node -> Copy]    the copy that was made of each disk
     asks           \* [Node -> BOOLEAN] whether a node has started but not compared yet: it does
                    \* nothing else before that
 
-copyVars == <<mark, seen, copy, asks>>
+copyVars == <<watermark, seen, copy, asks>>
 
-MarksOfALife == 10
+WatermarksPerDisk == 10
 
-NoCopy == [mark |-> -1, promised |-> None, accepted |-> None, head |-> NoHead, used |-> None]
+NoCopy == [watermark |-> -1, promised |-> None, accepted |-> None, head |-> NoHead, used |-> None]
 
 CopiesInit ==
-    /\ mark = [n \in Node |-> 0]
+    /\ watermark = [n \in Node |-> 0]
     /\ seen = [c \in Node |-> [n \in Node |-> 0]]
     /\ copy = [n \in Node |-> NoCopy]
     /\ asks = [n \in Node |-> FALSE]
@@ -41,38 +41,38 @@ CopiesInit ==
 (* An operator copies the disk of a node. *)
 Copy(n) ==
     /\ copy' = [copy EXCEPT ![n] =
-           [mark |-> mark[n], promised |-> promised[n], accepted |-> accepted[n],
+           [watermark |-> watermark[n], promised |-> promised[n], accepted |-> accepted[n],
             head |-> head[n], used |-> used[n]]]
-    /\ UNCHANGED <<vars, mark, seen, asks>>
+    /\ UNCHANGED <<vars, watermark, seen, asks>>
 
 (* The mark rises on its own disk first; otherwise, a crash would leave a disk that looks old. *)
 Rise(n) ==
     /\ ~asks[n]
-    /\ mark' = [mark EXCEPT ![n] = @ + 1]
+    /\ watermark' = [watermark EXCEPT ![n] = @ + 1]
     /\ UNCHANGED <<vars, seen, copy, asks>>
 
 (* Another node sees the mark, and records it durably. *)
 See(c, n) ==
     /\ c # n
     /\ ~asks[n]
-    /\ seen' = [seen EXCEPT ![c][n] = Max(@, mark[n])]
-    /\ UNCHANGED <<vars, mark, copy, asks>>
+    /\ seen' = [seen EXCEPT ![c][n] = Max(@, watermark[n])]
+    /\ UNCHANGED <<vars, watermark, copy, asks>>
 
 (* A node stops, and is started again: what it has seen is on its disk. *)
 Start(n) ==
     /\ Restart(n)
     /\ asks' = [asks EXCEPT ![n] = TRUE]
-    /\ UNCHANGED <<mark, seen, copy>>
+    /\ UNCHANGED <<watermark, seen, copy>>
 
 (* A node stops, and is started on a copy of its disk that some other node can recognise as old. *)
 PutBack(n) ==
     /\ copy[n] # NoCopy
-    /\ \E c \in Node \ {n} : seen[c][n] > copy[n].mark
+    /\ \E c \in Node \ {n} : seen[c][n] > copy[n].watermark
     /\ promised' = [promised EXCEPT ![n] = copy[n].promised]
     /\ accepted' = [accepted EXCEPT ![n] = copy[n].accepted]
     /\ head' = [head EXCEPT ![n] = copy[n].head]
     /\ used' = [used EXCEPT ![n] = copy[n].used]
-    /\ mark' = [mark EXCEPT ![n] = copy[n].mark]
+    /\ watermark' = [watermark EXCEPT ![n] = copy[n].watermark]
     /\ reply' = [reply EXCEPT ![n] = [r \in Node |-> NoReply]]
     /\ asks' = [asks EXCEPT ![n] = TRUE]
     /\ UNCHANGED <<group, proposed, reads, disk, seen, copy>>
@@ -81,9 +81,9 @@ PutBack(n) ==
 (* later life are above those of all earlier ones. *)
 Compare(n) ==
     /\ asks[n]
-    /\ IF \E c \in Node \ {n} : seen[c][n] > mark[n]
-       THEN Lose(n) /\ mark' = [mark EXCEPT ![n] = disk[n].life * MarksOfALife]
-       ELSE UNCHANGED <<vars, mark>>
+    /\ IF \E c \in Node \ {n} : seen[c][n] > watermark[n]
+       THEN Lose(n) /\ watermark' = [watermark EXCEPT ![n] = disk[n].generation * WatermarksPerDisk]
+       ELSE UNCHANGED <<vars, watermark>>
     /\ asks' = [asks EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<seen, copy>>
 
@@ -104,10 +104,10 @@ CopiesSpec == Init /\ CopiesInit /\ [][CopiesNext]_<<vars, copyVars>>
 
 -----------------------------------------------------------------------------
 CopiesTypeOK ==
-    /\ mark \in [Node -> Nat]
+    /\ watermark \in [Node -> Nat]
     /\ seen \in [Node -> [Node -> Nat]]
     /\ copy \in [Node -> {NoCopy} \cup
-           [mark : Nat, promised : Nat, accepted : Nat, head : AnyHead, used : Nat]]
+           [watermark : Nat, promised : Nat, accepted : Nat, head : AnyHead, used : Nat]]
     /\ asks \in [Node -> BOOLEAN]
 
 THEOREM EachVariableOfCopiesHasItsType == CopiesSpec => []CopiesTypeOK

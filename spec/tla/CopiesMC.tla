@@ -23,16 +23,16 @@ AwakeNext ==
 (* mark rises once, and one node sees it.  More of this would show nothing new. *)
 CopyNext ==
     \/ \E n \in Losers : promised[n] # None /\ accepted[n] = None /\ copy[n] = NoCopy /\ Copy(n)
-    \/ \E n \in Losers : copy[n] # NoCopy /\ mark[n] = copy[n].mark /\ Rise(n)
+    \/ \E n \in Losers : copy[n] # NoCopy /\ watermark[n] = copy[n].watermark /\ Rise(n)
     \/ \E n \in Losers, c \in Node :
-           disk[n].life = 1 /\ (\A other \in Node : seen[other][n] < mark[n]) /\ See(c, n)
-    \/ \E n \in Losers : disk[n].life = 1 /\ mark[n] > copy[n].mark /\ PutBack(n)
+           disk[n].generation = 1 /\ (\A other \in Node : seen[other][n] < watermark[n]) /\ See(c, n)
+    \/ \E n \in Losers : disk[n].generation = 1 /\ watermark[n] > copy[n].watermark /\ PutBack(n)
     \/ \E n \in Node : Compare(n)
 
 (* A node that has seen the mark may be restarted, too, before the other one compares. *)
 MCStart(n) ==
     /\ restarts < RestartMax
-    /\ \E other \in Losers : asks[other] /\ seen[n][other] > mark[other]
+    /\ \E other \in Losers : asks[other] /\ seen[n][other] > watermark[other]
     /\ Start(n)
     /\ restarts' = restarts + 1
     /\ UNCHANGED history

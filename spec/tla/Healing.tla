@@ -78,7 +78,7 @@ Floor(r, b, generation) ==
 (* one.  A node that is no replica has nothing to recover.       *)
 Lose(n) ==
     /\ disk' = [disk EXCEPT ![n] =
-           [@ EXCEPT !.life = @ + 1, !.behind = n \in group.replicas, !.met = {}]]
+           [@ EXCEPT !.generation = @ + 1, !.behind = n \in group.replicas, !.fencedBy = {}]]
     /\ promised' = [promised EXCEPT ![n] = None]
     /\ accepted' = [accepted EXCEPT ![n] = None]
     /\ head' = [head EXCEPT ![n] = NoHead]
@@ -88,10 +88,10 @@ Lose(n) ==
 
 (* Another node learns of it, and discards what the node had   *)
 (* reported: above all its promises, which are no longer kept. *)
-Meet(c, n) ==
+FenceDisk(c, n) ==
     /\ c # n
     /\ disk[n].behind
-    /\ disk' = [disk EXCEPT ![n].met = @ \cup {c}]
+    /\ disk' = [disk EXCEPT ![n].fencedBy = @ \cup {c}]
     /\ reply' = [reply EXCEPT ![c][n] = NoReply]
     /\ UNCHANGED <<group, promised, accepted, head, used, proposed, reads>>
 
@@ -122,7 +122,7 @@ TakenOverAt(r, b, counted) ==
 (* that, too; it keeps a durable upper bound of its promises, apart from the rows.               *)
 Rejoin(r, b, counted) ==
     /\ r \in group.replicas
-    /\ disk[r].behind => MetAll(r)
+    /\ disk[r].behind => FencedByAll(r)
     /\ b = used[r]
     /\ b > promised[r]
     /\ b \notin DOMAIN proposed
@@ -145,7 +145,7 @@ Rejoin(r, b, counted) ==
 (* though this node votes again without knowing of it (spec/FOUND.md).                   *)
 Gather(n, q) ==
     /\ disk[n].behind
-    /\ MetAll(n)
+    /\ FencedByAll(n)
     /\ q \notin DOMAIN reads
     /\ reads' = (q :> <<>>) @@ reads
     /\ disk' = [disk EXCEPT ![n].epoch = @ + 1]
@@ -159,7 +159,7 @@ ReportsOfOthers(n, q, counted) ==
 
 Back(n, q, counted) ==
     /\ disk[n].behind
-    /\ MetAll(n)
+    /\ FencedByAll(n)
     /\ n \in group.replicas => q \in DOMAIN reads
     /\ n \in group.replicas => counted \cap (group.replicas \ {n}) \subseteq DOMAIN reads[q]
     /\ n \in group.replicas => Cardinality(counted \cap (group.replicas \ {n})) >= EnoughOthers
@@ -184,7 +184,7 @@ HealingNext ==
     \/ Next
     \/ \E r \in Node, q \in DOMAIN reads : Collect(r, q, accepted[r], group.replicas)
     \/ \E r \in Node, b \in Ballot \cup Node, generation \in SlotFloor : Floor(r, b, generation)
-    \/ \E n \in Node : Lose(n) \/ \E c \in Node : Meet(c, n)
+    \/ \E n \in Node : Lose(n) \/ \E c \in Node : FenceDisk(c, n)
     \/ \E n \in Node, counted \in SUBSET Node :
            \/ Rejoin(n, used[n], counted)
            \/ \E q \in ReadId : Gather(n, q) \/ Back(n, q, counted)

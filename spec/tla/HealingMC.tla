@@ -13,10 +13,10 @@
 EXTENDS RegisterMC
 
 CONSTANTS
-    Answers,       \* whether the read itself is answered, too; replicas use its reports in any case
+    Responses,       \* whether the read itself is answered, too; replicas use its reports in any case
     Apart          \* whether replicas have received different requests
 
-ASSUME Answers \in BOOLEAN /\ Apart \in BOOLEAN
+ASSUME Responses \in BOOLEAN /\ Apart \in BOOLEAN
 
 Claimed == BallotOf(0, 1)
 Rival == BallotOf(1, 1)
@@ -67,9 +67,9 @@ HealInit ==
     /\ start = [b \in DOMAIN Earlier |-> 0]
     /\ attemptStart = [n \in Node |-> 0]
     /\ observed = 0
-    /\ answers = {}
+    /\ responses = {}
     /\ readStart = <<>>
-    /\ readAnswers = <<>>
+    /\ readResponses = <<>>
     /\ collected = {}
     /\ restarts = 0
 
@@ -93,7 +93,7 @@ HealNext ==
               \/ \E r \in Replicas, counted \in SUBSET Replicas : HCollect(r, q, counted)
        \/ \E q \in ReadId, b \in {None} \cup DOMAIN proposed,
               counted \in Enough(Max(WriteQuorum, ReadQuorum)) :
-              Answers /\ HRead(q, counted, b)
+              Responses /\ HRead(q, counted, b)
     /\ UNCHANGED restarts
 
 HealSpec == HealInit /\ [][HealNext]_modelVars

@@ -26,10 +26,10 @@ Writes ==
         THEN <<>>
         ELSE lineage[CHOOSE b \in chosen : \A other \in chosen : other <= b]
 
-Answered ==
-    [b \in { answer.ballot : answer \in answers } |-> lineage[b]]
-    @@ [o \in { OfRead(q) : q \in DOMAIN readAnswers } |->
-           LET b == readAnswers[o - OfRead(0)].ballot IN IF b = None THEN <<>> ELSE lineage[b]]
+Responded ==
+    [b \in { response.ballot : response \in responses } |-> lineage[b]]
+    @@ [o \in { OfRead(q) : q \in DOMAIN readResponses } |->
+           LET b == readResponses[o - OfRead(0)].ballot IN IF b = None THEN <<>> ELSE lineage[b]]
 
 LinearInit == MCInit /\ begun = <<>>
 
@@ -41,14 +41,14 @@ LinearSpec == LinearInit /\ [][LinearNext]_<<modelVars, begun>>
 
 -----------------------------------------------------------------------------
 Object == INSTANCE LinearRegister WITH
-    Operation <- Operations, writes <- Writes, answered <- Answered
+    Operation <- Operations, writes <- Writes, responded <- Responded
 
 IsOneObject == Object!Spec
 HasItsTypes == Object!TypeOK
-AnswersAgree == Object!AnswersAgree
+ResponsesAgree == Object!ResponsesAgree
 
 THEOREM APathBehavesLikeOneObjectInOnePlace ==
-    LinearSpec => IsOneObject /\ [](HasItsTypes /\ AnswersAgree)
+    LinearSpec => IsOneObject /\ [](HasItsTypes /\ ResponsesAgree)
 
 -----------------------------------------------------------------------------
 JustPut == { Plain("put", 1, 1) }

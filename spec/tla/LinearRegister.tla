@@ -20,14 +20,14 @@ CONSTANT Operation     \* the names of operations: writes and reads
 VARIABLES
     writes,            \* the writes that have taken effect, in order
     begun,             \* operation -> how many had, when it began
-    answered           \* operation -> the writes that its answer reflects, including its own
+    responded           \* operation -> the writes that its answer reflects, including its own
 
-linearVars == <<writes, begun, answered>>
+linearVars == <<writes, begun, responded>>
 
 Init ==
     /\ writes = <<>>
     /\ begun = <<>>
-    /\ answered = <<>>
+    /\ responded = <<>>
 
 -----------------------------------------------------------------------------
 (* The object after the first n writes of a line is what the last one left. *)
@@ -47,7 +47,7 @@ IsPrefix(one, other) == Len(one) <= Len(other) /\ \A i \in 1..Len(one) : one[i] 
 Begin(o) ==
     /\ o \notin DOMAIN begun
     /\ begun' = begun @@ (o :> Len(writes))
-    /\ UNCHANGED <<writes, answered>>
+    /\ UNCHANGED <<writes, responded>>
 
 (* One write, or several one after the other: an unanswered write *)
 (* may take effect only together with one that was built on it.   *)
@@ -55,26 +55,26 @@ TakeEffect ==
     /\ writes # writes'
     /\ IsPrefix(writes, writes')
     /\ \A i \in (Len(writes) + 1)..Len(writes') : FindsWhatItRequires(writes', i)
-    /\ UNCHANGED <<begun, answered>>
+    /\ UNCHANGED <<begun, responded>>
 
 (* The answer is the object as it was at some instant since the operation began. *)
-Answer(o) ==
-    /\ o \in DOMAIN begun \ DOMAIN answered
-    /\ \E n \in begun[o]..Len(writes) : answered' = answered @@ (o :> SubSeq(writes, 1, n))
+Respond(o) ==
+    /\ o \in DOMAIN begun \ DOMAIN responded
+    /\ \E n \in begun[o]..Len(writes) : responded' = responded @@ (o :> SubSeq(writes, 1, n))
     /\ UNCHANGED <<writes, begun>>
 
-Next == TakeEffect \/ \E o \in Operation : Begin(o) \/ Answer(o)
+Next == TakeEffect \/ \E o \in Operation : Begin(o) \/ Respond(o)
 
 Spec == Init /\ [][Next]_linearVars
 
 -----------------------------------------------------------------------------
 TypeOK ==
-    /\ DOMAIN answered \subseteq DOMAIN begun
+    /\ DOMAIN responded \subseteq DOMAIN begun
     /\ DOMAIN begun \subseteq Operation
     /\ \A o \in DOMAIN begun : begun[o] \in 0..Len(writes)
 
 (* All answers are about one past: none reflects a write that others will never see. *)
-AnswersAgree == \A o \in DOMAIN answered : IsPrefix(answered[o], writes)
+ResponsesAgree == \A o \in DOMAIN responded : IsPrefix(responded[o], writes)
 
-THEOREM AllClientsSeeOneObject == Spec => [](TypeOK /\ AnswersAgree)
+THEOREM AllClientsSeeOneObject == Spec => [](TypeOK /\ ResponsesAgree)
 =============================================================================

@@ -20,20 +20,20 @@ ASSUME Losers \subseteq Node /\ Gathers \in BOOLEAN
 Question(n) == 100 + n
 
 MCLose(n) ==
-    /\ disk[n].life = 1
+    /\ disk[n].generation = 1
     /\ Lose(n)
     /\ UNCHANGED history
 
-MCMeet(c, n) ==
-    /\ c \notin disk[n].met
-    /\ Meet(c, n)
+MCFenceDisk(c, n) ==
+    /\ c \notin disk[n].fencedBy
+    /\ FenceDisk(c, n)
     /\ UNCHANGED history
 
 MCGather(n) ==
     /\ Gathers
     /\ HGather(n, Question(n))
 
-MCTell(s, n) ==
+MCNotify(s, n) ==
     /\ s # n
     /\ Question(n) \in DOMAIN reads
     /\ ReportsBy(s, Question(n)) = {}
@@ -46,7 +46,7 @@ MCBack(n, counted) ==
 
 ComesBack ==
     /\ \/ \E n \in Losers : MCLose(n) \/ MCGather(n)
-       \/ \E n \in Losers, c \in Node : MCMeet(c, n) \/ MCTell(c, n)
+       \/ \E n \in Losers, c \in Node : MCFenceDisk(c, n) \/ MCNotify(c, n)
        \/ \E n \in Losers, counted \in SUBSET Replicas : HRejoin(n, counted) \/ MCBack(n, counted)
     /\ UNCHANGED restarts
 
@@ -84,20 +84,20 @@ ClaimNext ==
 ClaimSpec == MCInit /\ [][ClaimNext]_modelVars
 
 (* A row rots on the disk of one of the losers, and later its register is recovered. *)
-RottenNext ==
+CorruptNext ==
     \/ DuelNext
     \/ /\ \/ \E n \in Losers, b \in Ballot : HPrepare(n, b)
           \/ \E n \in Losers, counted \in SUBSET Replicas : HRejoin(n, counted)
        /\ UNCHANGED restarts
 
-RottenSpec == MCInit /\ [][RottenNext]_modelVars
+CorruptSpec == MCInit /\ [][CorruptNext]_modelVars
 
 -----------------------------------------------------------------------------
 THEOREM ALostDiskBreaksNoPromise == LostSpec => []Promises
 THEOREM ALostDiskDuringARaceBreaksNoPromise == DuelSpec => []Promises
 THEOREM ALostClaimBreaksNoPromise == ClaimSpec => []Promises
 THEOREM ALostDiskBringsNothingBackThatWasDeleted == ForgottenSpec => []Promises
-THEOREM ARottenRowBreaksNoPromise == RottenSpec => []Promises
+THEOREM ACorruptRowBreaksNoPromise == CorruptSpec => []Promises
 
 -----------------------------------------------------------------------------
 (* The ballots of a node that claims and loses its disk, and of another one that writes. *)

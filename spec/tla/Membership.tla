@@ -61,7 +61,7 @@ Init ==
 -----------------------------------------------------------------------------
 (* The register.  Several nodes may take a step at once, so that models can skip orders. *)
 
-Answers(nodes, e) == \A n \in nodes : n \in NodesOf(epochs[e]) /\ kept[n] <= e
+Responses(nodes, e) == \A n \in nodes : n \in NodesOf(epochs[e]) /\ kept[n] <= e
 
 (* As Found of Register: by ballot, and among floors by the generations that were forgotten. *)
 Newest(rows) ==
@@ -81,7 +81,7 @@ Promise(nodes, b, e) ==
     IN
     /\ ~a.isProposed
     /\ a.epoch \in {None, e}
-    /\ Answers(nodes, e)
+    /\ Responses(nodes, e)
     /\ \A n \in nodes : b > row[n].promised
     /\ row' = [n \in Node |->
            IF n \in nodes THEN [row[n] EXCEPT !.exists = TRUE, !.promised = b] ELSE row[n]]
@@ -94,7 +94,7 @@ Promise(nodes, b, e) ==
 
 Accept(nodes, b) ==
     /\ attempt[b].isProposed
-    /\ Answers(nodes, attempt[b].epoch)
+    /\ Responses(nodes, attempt[b].epoch)
     /\ \A n \in nodes : b >= row[n].promised
     /\ row' = [n \in Node |->
            IF n \in nodes
@@ -105,14 +105,14 @@ Accept(nodes, b) ==
 
 (* Healing, as in Register.  It can carry a proposal into a later epoch than its own. *)
 Adopt(n, other, e) ==
-    /\ Answers({n, other}, e)
+    /\ Responses({n, other}, e)
     /\ row[other].accepted > row[n].accepted
     /\ row[other].accepted >= row[n].promised
     /\ row' = [row EXCEPT ![n] = [row[other] EXCEPT !.promised = row[other].accepted]]
     /\ UNCHANGED <<epochs, kept, attempt, copy>>
 
 IsReadable(nodes, b, e) ==
-    Answers(nodes, e) /\ IsQuorum(epochs[e], nodes, BothSize) /\ AgreeOn(nodes, b)
+    Responses(nodes, e) /\ IsQuorum(epochs[e], nodes, BothSize) /\ AgreeOn(nodes, b)
 
 (* A read in one round trip returns b, in whichever epoch that was proposed. *)
 Read(nodes, b, e) ==
@@ -133,7 +133,7 @@ Chosen(b) == IsAcknowledged(b) \/ attempt[b].isRead
 Collect(n, e) ==
     /\ e = Now
     /\ ~IsMoving(epochs[e])
-    /\ Answers(NodesOf(epochs[e]) \cup {n}, e)
+    /\ Responses(NodesOf(epochs[e]) \cup {n}, e)
     /\ row[n].accepted # None
     /\ \A other \in NodesOf(epochs[e]) :
            \/ row[other].accepted = row[n].accepted
@@ -190,7 +190,7 @@ Copy(nodes, b, e) ==
     IN
     /\ IsMoving(epochs[e])
     /\ nodes \subseteq epochs[e].source.replicas
-    /\ Answers(nodes \cup {r}, e)
+    /\ Responses(nodes \cup {r}, e)
     /\ \A n \in nodes \cup {r} : kept[n] = e
     /\ Cardinality(nodes) >= BothSize(epochs[e].source)
     /\ AgreeOn(nodes, b)
@@ -251,7 +251,7 @@ AgreementAcrossEpochs ==
 (* Any quorum that still answers, in any epoch, finds every write that was acknowledged. *)
 IsCurrentAmong(voters) ==
     \A b \in Ballot : Chosen(b) =>
-        \A e \in 1..Now : \A nodes \in SUBSET { n \in voters : Answers({n}, e) } :
+        \A e \in 1..Now : \A nodes \in SUBSET { n \in voters : Responses({n}, e) } :
             IsQuorum(epochs[e], nodes, ReadSize) =>
                 Includes(Newest({ row[n] : n \in nodes }).head, attempt[b].head)
 

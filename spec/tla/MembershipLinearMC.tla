@@ -8,7 +8,7 @@ EXTENDS MembershipMC, TLC
 
 VARIABLES
     begun,         \* operation -> how many writes had taken effect when it began
-    answered       \* operation -> the writes that its answer reflects
+    responded       \* operation -> the writes that its answer reflects
 
 Reader == 0
 
@@ -28,43 +28,43 @@ Proposed == { b \in Ballot : attempt[b].isProposed }
 Serve(Step) ==
     /\ Step
     /\ begun' = begun @@ [b \in Proposed' \ Proposed |-> Len(Writes)]
-    /\ UNCHANGED answered
+    /\ UNCHANGED responded
 
-Answer(o, head) ==
-    /\ o \in DOMAIN begun \ DOMAIN answered
-    /\ answered' = answered @@ (o :> Puts(head))
+Respond(o, head) ==
+    /\ o \in DOMAIN begun \ DOMAIN responded
+    /\ responded' = responded @@ (o :> Puts(head))
 
 (* The read begins with the step before its answer, so nothing that is stale can pass. *)
 BeginRead ==
     /\ Reader \notin DOMAIN begun
     /\ begun' = begun @@ (Reader :> Len(Writes))
-    /\ UNCHANGED <<vars, answered>>
+    /\ UNCHANGED <<vars, responded>>
 
 (* A floor says that the path is absent.  It may count a deletion that was never chosen, *)
 (* as that is forgotten only where nothing older is left, but it must miss no write.     *)
 Shown(b, head) == IF b = None /\ Includes(head, Latest) THEN Latest ELSE head
 
 (* If b is not chosen yet, Read is taken first. *)
-AnswerRead ==
+RespondToRead ==
     /\ \E nodes \in SUBSET Node, b \in Ballot \cup {None}, e \in 1..Now :
            /\ IsReadable(nodes, b, e)
            /\ b # None => Chosen(b)
-           /\ Answer(Reader, Shown(b, Newest({ row[n] : n \in nodes }).head))
+           /\ Respond(Reader, Shown(b, Newest({ row[n] : n \in nodes }).head))
     /\ UNCHANGED <<vars, begun>>
 
-AnswerWrite ==
-    /\ \E b \in Ballot : IsAcknowledged(b) /\ Answer(b, attempt[b].head)
+RespondToWrite ==
+    /\ \E b \in Ballot : IsAcknowledged(b) /\ Respond(b, attempt[b].head)
     /\ UNCHANGED <<vars, begun>>
 
 (* An answer changes nothing that matters later, so a behaviour may end with its first. *)
 LinearNext(Step) ==
-    /\ answered = <<>>
-    /\ IF Reader \in DOMAIN begun THEN AnswerRead ELSE Serve(Step) \/ AnswerWrite \/ BeginRead
+    /\ responded = <<>>
+    /\ IF Reader \in DOMAIN begun THEN RespondToRead ELSE Serve(Step) \/ RespondToWrite \/ BeginRead
 
-LinearInit == Init /\ begun = <<>> /\ answered = <<>>
+LinearInit == Init /\ begun = <<>> /\ responded = <<>>
 
-FineLinearSpec == LinearInit /\ [][LinearNext(FineNext)]_<<vars, begun, answered>>
-CoarseLinearSpec == LinearInit /\ [][LinearNext(CoarseNext)]_<<vars, begun, answered>>
+FineLinearSpec == LinearInit /\ [][LinearNext(FineNext)]_<<vars, begun, responded>>
+CoarseLinearSpec == LinearInit /\ [][LinearNext(CoarseNext)]_<<vars, begun, responded>>
 
 Object == INSTANCE LinearRegister WITH Operation <- Ballot \cup {Reader}, writes <- Writes
 

@@ -19,7 +19,7 @@ VARIABLE disk      \* which node has lost its disk, and how far it has come sinc
 
 allVars == <<vars, disk>>
 
-Behind == IF disk.stage \in {"lost", "met"} THEN {disk.node} ELSE {}
+Behind == IF disk.stage \in {"lost", "fenced"} THEN {disk.node} ELSE {}
 Voters == Node \ Behind
 
 (* The driver may have learned before this that the receiver had its copy, so `copy` stays. *)
@@ -31,15 +31,15 @@ Lose(n) ==
     /\ UNCHANGED <<epochs, attempt, copy>>
 
 (* All others discard its replies.  Until then, those could still complete a quorum. *)
-Meet ==
+FenceDisk ==
     /\ disk.stage = "lost"
-    /\ disk' = [disk EXCEPT !.stage = "met"]
+    /\ disk' = [disk EXCEPT !.stage = "fenced"]
     /\ attempt' = [b \in Ballot |->
            IF IsAcknowledged(b) THEN attempt[b] ELSE [attempt[b] EXCEPT !.nodes = @ \ Behind]]
     /\ UNCHANGED <<epochs, kept, row, copy>>
 
 MayRecover(others, e) ==
-    /\ disk.stage = "met"
+    /\ disk.stage = "fenced"
     /\ \A n \in Voters : kept[n] <= e
     /\ others \subseteq Voters
     /\ IsQuorum(epochs[e], others, OthersSize)
@@ -91,7 +91,7 @@ UsualNext ==
 
 LostNext ==
     \/ UsualNext /\ UNCHANGED disk
-    \/ Meet \/ \E n \in Node : Lose(n)
+    \/ FenceDisk \/ \E n \in Node : Lose(n)
     \/ \E others \in SUBSET Node, e \in 1..Now : Rejoin(others, Top, e) \/ Back(others, e)
 
 LostSpec == Init /\ disk = [node |-> 0, stage |-> "intact"] /\ [][LostNext]_allVars

@@ -19,10 +19,10 @@ VARIABLES
     gathered,      \* [Node -> view]: that of its last Gather
     out,           \* the nodes that have lost the slot, and not received it since
     copied,        \* [Node -> epoch]: the last move in which the node took a Copy
-    owed,          \* epoch -> the highest ballot that was proposed or acknowledged in it
+    required,          \* epoch -> the highest ballot that was proposed or acknowledged in it
     isReady        \* Regroup was taken for the next event
 
-epochVars == <<view, began, gathered, out, copied, owed>>
+epochVars == <<view, began, gathered, out, copied, required>>
 otherVars == <<group, used, proposed, reply, reads, disk>>
 
 All(kind) == { e \in { Traces[trace][i] : i \in 1..Len(Traces[trace]) } : Kind(e) = kind }
@@ -71,20 +71,20 @@ GroupFor(e) ==
 Regroup ==
     /\ group' = GroupFor(Event)
     /\ disk' = [n \in Node |->
-           IF disk[n].behind /\ view[n].serving \ {n} \subseteq disk[n].met
-           THEN [disk[n] EXCEPT !.met = Node \ {n}] ELSE disk[n]]
+           IF disk[n].behind /\ view[n].serving \ {n} \subseteq disk[n].fencedBy
+           THEN [disk[n] EXCEPT !.fencedBy = Node \ {n}] ELSE disk[n]]
     /\ UNCHANGED <<promised, accepted, head, used, proposed, reply, reads>>
-    /\ UNCHANGED <<tieringVars, epochVars, granted, trace, cursor, unanswered>>
+    /\ UNCHANGED <<tieringVars, epochVars, granted, trace, cursor, pending>>
 
 -----------------------------------------------------------------------------
 Begins(n) ==
     /\ began' = [began EXCEPT ![n] = view[n]]
-    /\ UNCHANGED <<view, gathered, out, copied, owed>>
+    /\ UNCHANGED <<view, gathered, out, copied, required>>
 
 Counts(n, b, counted, Size(_)) ==
     /\ began[n].epoch = view[n].epoch
     /\ IsQuorum(view[n], counted, Size)
-    /\ owed' = (view[n].epoch :> Max(b, (owed @@ (view[n].epoch :> None))[view[n].epoch])) @@ owed
+    /\ required' = (view[n].epoch :> Max(b, (required @@ (view[n].epoch :> None))[view[n].epoch])) @@ required
     /\ UNCHANGED <<view, began, gathered, out, copied>>
 
 (* A receiver that is the whole target recovers from the source, which has been part of every *)
@@ -134,11 +134,11 @@ ReplayEnter(e) ==
     /\ view' = [view EXCEPT ![Enter_node(e)] = ViewOf(e)]
     /\ out' = IF Enter_move(e) # 0 THEN out
               ELSE (out \ {Enter_node(e)}) \cup ({Enter_node(e)} \ Enter_source(e))
-    /\ UNCHANGED <<vars, tieringVars, began, gathered, copied, owed>>
+    /\ UNCHANGED <<vars, tieringVars, began, gathered, copied, required>>
 
 (* No proposal of this epoch is above b, unless it is forgotten. *)
 IsCovered(epoch, b) ==
-    owed[epoch] > b => \E e \in All(K_Collect) : Collect_was_promised(e) >= owed[epoch]
+    required[epoch] > b => \E e \in All(K_Collect) : Collect_was_promised(e) >= required[epoch]
 
 HasPromiseOf(r, e) ==
     \E report \in All(K_Report) :
@@ -170,22 +170,22 @@ ReplayCopy(e) ==
     /\ accepted[n] <= b
     /\ Copy_promised(e) >= Max(b, promised[n])
     /\ \A r \in Copy_counted(e) : Once(HasPromiseOf(r, e))
-    /\ \A epoch \in DOMAIN owed : epoch < Copy_move(e) => Once(IsCovered(epoch, Copy_promised(e)))
+    /\ \A epoch \in DOMAIN required : epoch < Copy_move(e) => Once(IsCovered(epoch, Copy_promised(e)))
     /\ promised' = [promised EXCEPT ![n] = Copy_promised(e)]
     /\ accepted' = [accepted EXCEPT ![n] = b]
     /\ head' = [head EXCEPT ![n] = proposed[b].head]
     /\ copied' = [copied EXCEPT ![n] = Copy_move(e)]
-    /\ UNCHANGED <<otherVars, tieringVars, view, began, gathered, out, owed>>
+    /\ UNCHANGED <<otherVars, tieringVars, view, began, gathered, out, required>>
 
 (* The receiver has copied the head, or holds one above all proposals of earlier epochs. *)
 Supersedes(n, move) ==
     \/ copied[n] = move
-    \/ \A epoch \in DOMAIN owed : epoch < move => IsCovered(epoch, accepted[n])
+    \/ \A epoch \in DOMAIN required : epoch < move => IsCovered(epoch, accepted[n])
 
 ReplayReceive(e) ==
     /\ Once(Supersedes(Receive_node(e), Receive_move(e)))
     /\ out' = out \ {Receive_node(e)}
-    /\ UNCHANGED <<vars, tieringVars, view, began, gathered, copied, owed>>
+    /\ UNCHANGED <<vars, tieringVars, view, began, gathered, copied, required>>
 
 ReplayDrop(e) ==
     /\ Drop_node(e) \in out
@@ -198,7 +198,7 @@ ReplayDrop(e) ==
 ReplayGatherInEpoch(e) ==
     /\ IF SaysNothingNew(e) THEN UNCHANGED vars ELSE Gather(Gather_node(e), Gather_read(e))
     /\ gathered' = [gathered EXCEPT ![Gather_node(e)] = view[Gather_node(e)]]
-    /\ UNCHANGED <<tieringVars, view, began, out, copied, owed>>
+    /\ UNCHANGED <<tieringVars, view, began, out, copied, required>>
 
 OwnStep(e) ==
     /\ \/ Kind(e) = K_Enter /\ ReplayEnter(e)
@@ -207,7 +207,7 @@ OwnStep(e) ==
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
        \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
     /\ cursor' = cursor + 1
-    /\ UNCHANGED <<granted, trace, unanswered>>
+    /\ UNCHANGED <<granted, trace, pending>>
 
 -----------------------------------------------------------------------------
 MembershipInit ==
@@ -217,7 +217,7 @@ MembershipInit ==
     /\ gathered = view
     /\ out = {}
     /\ copied = [n \in Node |-> 0]
-    /\ owed = <<>>
+    /\ required = <<>>
     /\ isReady = FALSE
 
 MembershipNext ==
@@ -227,7 +227,7 @@ MembershipNext ==
        ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Copy, K_Drop, K_Gather} THEN OwnStep(Event)
        ELSE InItsEpoch(Event) /\ TraceNext
 
-allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, unanswered, isReady>>
+allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, isReady>>
 MembershipSpec == MembershipInit /\ [][MembershipNext]_allVars
 
 MembershipView == <<trace, cursor, isReady>>

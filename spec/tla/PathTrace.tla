@@ -36,7 +36,7 @@ ReplayRestart(e) ==
     /\ Restart_deleted(e) = Deleted(Shown(Restart_node(e)))
     /\ Restart_versions(e) = Ids(Shown(Restart_node(e)))
     /\ Restart_archived(e) = archived[Restart_node(e)]
-    /\ Restart_settled(e) = settled[Restart_node(e)]
+    /\ Restart_finalized(e) = finalized[Restart_node(e)]
     /\ Restart(Restart_node(e))
     /\ Forget(Restart_node(e))
 
@@ -47,7 +47,7 @@ ReplayCollect(e) ==
     /\ Collect_was_accepted(e) = accepted[Collect_node(e)]
     /\ Collect_was_generation(e) = Shown(Collect_node(e)).generation
     /\ Collect_was_archived(e) = archived[Collect_node(e)]
-    /\ Collect_was_settled(e) = settled[Collect_node(e)]
+    /\ Collect_was_finalized(e) = finalized[Collect_node(e)]
     /\ Collect(Collect_node(e), Collect_read(e), Collect_was_accepted(e), Collect_counted(e))
     /\ ForgetRecord(Collect_node(e), Deletion(head[Collect_node(e)]), Collect_is_tiered(e))
 
@@ -93,7 +93,7 @@ OnRecord(t) ==
 TraceInit ==
     /\ trace \in 1..Len(Traces)
     /\ cursor = 1
-    /\ unanswered = <<>>
+    /\ pending = <<>>
     /\ granted = {}
     /\ InitWith(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
     /\ TieringInit(OnRecord(trace))
@@ -110,10 +110,10 @@ TraceNext ==
        \/ Kind(Event) = K_Recall /\ ReplayRecall(Event) /\ UNCHANGED <<vars, tieringVars>>
     /\ Kind(Event) \notin {K_Grant, K_Recall} => UNCHANGED granted
     /\ cursor' = cursor + 1
-    /\ unanswered' = UnansweredAfter(Event)
+    /\ pending' = PendingAfter(Event)
     /\ UNCHANGED trace
 
-TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, unanswered>>
+TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, pending>>
 
 (* A constraint that prints each trace whose end is reached: the checker takes the set *)
 (* difference.                                                                         *)

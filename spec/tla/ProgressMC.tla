@@ -49,7 +49,7 @@ Fairness ==
 ProgressSpec == MCInit /\ [][ProgressNext]_modelVars /\ Fairness
 
 -----------------------------------------------------------------------------
-OperationsEnd == <>(\E answer \in answers : answer.ballot = Last)
+OperationsEnd == <>(\E response \in responses : response.ballot = Last)
 
 ReplicasConverge == <>[](\A r, s \in Replicas : accepted[r] = accepted[s] /\ head[r] = head[s])
 

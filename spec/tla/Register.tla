@@ -104,11 +104,11 @@ Shown(r) == IF accepted[r] = None THEN NoHead ELSE head[r]
 (* `behind` has lost what it had promised and accepted, and does not vote until it has       *)
 (* recovered; `met` are the nodes that have discarded what it reported in its previous life. *)
 (* `epoch` rises once all have: reads count only what it has reported since then.            *)
-FirstDisk == [life |-> 1, behind |-> FALSE, met |-> {}, epoch |-> 0]
+FirstDisk == [generation |-> 1, behind |-> FALSE, fencedBy |-> {}, epoch |-> 0]
 
 MayVote(r) == r \in group.replicas /\ ~disk[r].behind
 
-MetAll(n) == disk[n].met = Node \ {n}
+FencedByAll(n) == disk[n].fencedBy = Node \ {n}
 
 -----------------------------------------------------------------------------
 (* Before anything has happened to the path. *)
@@ -140,7 +140,7 @@ Prepare(c, b) ==
     /\ ~Claiming(b)
     /\ b > used[c]
     /\ b \notin DOMAIN proposed
-    /\ disk[c].behind => MetAll(c)
+    /\ disk[c].behind => FencedByAll(c)
     /\ used' = [used EXCEPT ![c] = b]
     /\ UNCHANGED <<group, promised, accepted, head, proposed, reply, reads, disk>>
 
@@ -166,7 +166,7 @@ Propose(c, b, next, counted, change) ==
 Claim(c, b, next, change) ==
     /\ c = group.preferred
     /\ Claiming(b) /\ Owner(b) = c
-    /\ disk[c].life = 1
+    /\ disk[c].generation = 1
     /\ promised[c] = None
     /\ next = None \/ (Owner(next) = c /\ next > Max(b, used[c]))
     /\ proposed' = proposed @@ (b :> [head |-> Apply(change, NoHead), next |-> next])
@@ -197,7 +197,7 @@ Replied(r, b, state) == IF b <= used[Owner(b)] THEN [reply EXCEPT ![Owner(b)][r]
 (* has lost its disk, `used` no longer shows what it asked for before.       *)
 Promise(r, b) ==
     /\ MayVote(r)
-    /\ b <= used[Owner(b)] \/ disk[Owner(b)].life > 1
+    /\ b <= used[Owner(b)] \/ disk[Owner(b)].generation > 1
     /\ b > promised[r]
     /\ promised' = [promised EXCEPT ![r] = b]
     /\ reply' = Replied(r, b, [promised |-> b, accepted |-> accepted[r], head |-> head[r]])
@@ -306,7 +306,7 @@ TypeOK ==
     /\ reply \in [Node -> [Node -> [promised : Nat, accepted : Nat, head : AnyHead]]]
     /\ \A q \in DOMAIN reads : \A r \in DOMAIN reads[q] :
            reads[q][r] \subseteq [accepted : Nat, promised : Nat, generation : Nat, epoch : Nat]
-    /\ disk \in [Node -> [life : Nat, behind : BOOLEAN, met : SUBSET Node, epoch : Nat]]
+    /\ disk \in [Node -> [generation : Nat, behind : BOOLEAN, fencedBy : SUBSET Node, epoch : Nat]]
 
 THEOREM EachVariableHasItsType == Spec => []TypeOK
 =============================================================================

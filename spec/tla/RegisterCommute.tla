@@ -151,14 +151,14 @@ Allowed(s) ==
     /\ s[1] = "Acknowledge" => s[3] \notin lost[s[2]] /\ StillAt(s[2], s[3], used, proposed)
 
 (* So a reply is looked at again only if it concerns what its coordinator is currently doing. *)
-IfUseful(c, answer, usedIn, proposedIn) ==
-    LET toPropose == answer.promised = usedIn[c] /\ usedIn[c] \notin DOMAIN proposedIn \cup lost[c]
+IfUseful(c, response, usedIn, proposedIn) ==
+    LET toPropose == response.promised = usedIn[c] /\ usedIn[c] \notin DOMAIN proposedIn \cup lost[c]
         toAcknowledge ==
-            /\ answer.accepted \in DOMAIN proposedIn
-            /\ Owner(answer.accepted) = c
-            /\ answer.accepted \notin lost[c]
-            /\ StillAt(c, answer.accepted, usedIn, proposedIn)
-    IN  IF toPropose \/ toAcknowledge THEN answer ELSE NoReply
+            /\ response.accepted \in DOMAIN proposedIn
+            /\ Owner(response.accepted) = c
+            /\ response.accepted \notin lost[c]
+            /\ StillAt(c, response.accepted, usedIn, proposedIn)
+    IN  IF toPropose \/ toAcknowledge THEN response ELSE NoReply
 
 Same ==
     /\ <<promised, accepted, head, used, proposed, reads>>

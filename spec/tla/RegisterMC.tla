@@ -87,8 +87,8 @@ MCSpec == MCInit /\ [][MCNext]_modelVars
 THEOREM AnAcknowledgedWriteSurvives ==
     MCSpec => [](PromiseKept /\ OneHeadABallot /\ Agreement /\ AcknowledgedIsChosen)
 
-THEOREM NoAnswerIsOlderThanWhatAnyClientHadSeen ==
-    MCSpec => [](AnswersAreFresh /\ ReadsAreFresh /\ ReadsAreChosen)
+THEOREM NoResponseIsOlderThanWhatAnyClientHadSeen ==
+    MCSpec => [](ResponsesAreFresh /\ ReadsAreFresh /\ ReadsAreChosen)
 
 THEOREM ARetriedWriteTakesEffectOnce == MCSpec => []WritesOnce
 

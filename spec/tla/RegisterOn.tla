@@ -72,9 +72,9 @@ OnInit ==
     /\ attemptStart = [n \in OnNode |-> 0]
     /\ observed = Highest({0} \cup { Ends[end].proposed[b].head.generation :
                                       b \in { b \in Matters(Ends[end]) : ChosenAt(Ends[end], b) } })
-    /\ answers = {}
+    /\ responses = {}
     /\ readStart = <<>>
-    /\ readAnswers = <<>>
+    /\ readResponses = <<>>
     /\ collected = { [i \in 1..Ends[end].head[r].generation |-> Gap] :
                       r \in { r \in Ends[end].group.replicas : Ends[end].accepted[r] = None } }
 

@@ -23,12 +23,12 @@ VARIABLES
     attemptStart,   \* [Node -> generation]: `observed` when the coordinator's last attempt began
     start,          \* ballot -> generation: `observed` when the operation proposed at it began
     readStart,      \* read id -> generation: `observed` when the read began
-    answers,        \* the acknowledgements: a set of [ballot, generation]
-    readAnswers,    \* read id -> [ballot, generation]
+    responses,        \* the acknowledgements: a set of [ballot, generation]
+    readResponses,    \* read id -> [ballot, generation]
     collected       \* the lineages of the heads that some replica has forgotten
 
 history ==
-    <<votes, lineage, observed, attemptStart, start, readStart, answers, readAnswers, collected>>
+    <<votes, lineage, observed, attemptStart, start, readStart, responses, readResponses, collected>>
 
 allVars == <<vars, history>>
 
@@ -40,8 +40,8 @@ HInitWith(replicas, preferred, writeQuorum) ==
     /\ attemptStart = [n \in Node |-> 0]
     /\ start = <<>>
     /\ readStart = <<>>
-    /\ answers = {}
-    /\ readAnswers = <<>>
+    /\ responses = {}
+    /\ readResponses = <<>>
     /\ collected = {}
 
 -----------------------------------------------------------------------------
@@ -67,7 +67,7 @@ Extended(line, change, h) == IF Outcome(change, h) = "applied" THEN Append(line,
 HPrepare(c, b) ==
     /\ Prepare(c, b)
     /\ attemptStart' = [attemptStart EXCEPT ![c] = observed]
-    /\ UNCHANGED <<votes, lineage, observed, start, readStart, answers, readAnswers, collected>>
+    /\ UNCHANGED <<votes, lineage, observed, start, readStart, responses, readResponses, collected>>
 
 (* On the fast path nothing was asked before the proposal, so the operation begins with it. *)
 HPropose(c, counted, change, next) ==
@@ -79,22 +79,22 @@ HPropose(c, counted, change, next) ==
     /\ lineage' = lineage
            @@ (b :> Extended(FoundLineage(c, counted), change, Found(c, counted)))
     /\ start' = start @@ (b :> IF isFast THEN observed ELSE attemptStart[c])
-    /\ UNCHANGED <<votes, observed, attemptStart, readStart, answers, readAnswers, collected>>
+    /\ UNCHANGED <<votes, observed, attemptStart, readStart, responses, readResponses, collected>>
 
 HClaim(c, change, next) ==
     /\ Claim(c, c, next, change)
     /\ lineage' = lineage @@ (c :> Extended(<<>>, change, NoHead))
     /\ start' = start @@ (c :> observed)
     /\ votes' = [votes EXCEPT ![c] = @ \cup {c}]
-    /\ UNCHANGED <<observed, attemptStart, readStart, answers, readAnswers, collected>>
+    /\ UNCHANGED <<observed, attemptStart, readStart, responses, readResponses, collected>>
 
 HAcknowledge(c, b, counted) ==
     LET generation == proposed[b].head.generation IN
-    /\ \A answer \in answers : answer.ballot # b
+    /\ \A response \in responses : response.ballot # b
     /\ Acknowledge(c, b, counted)
-    /\ answers' = answers \cup {[ballot |-> b, generation |-> generation]}
+    /\ responses' = responses \cup {[ballot |-> b, generation |-> generation]}
     /\ observed' = Max(observed, generation)
-    /\ UNCHANGED <<votes, lineage, attemptStart, start, readStart, readAnswers, collected>>
+    /\ UNCHANGED <<votes, lineage, attemptStart, start, readStart, readResponses, collected>>
 
 -----------------------------------------------------------------------------
 (* The acceptor's steps. *)
@@ -103,7 +103,7 @@ HAcknowledge(c, b, counted) ==
 Votes(r, b) ==
     /\ votes' = [votes EXCEPT ![r] = @ \cup {b}]
     /\ UNCHANGED <<lineage, observed, attemptStart, start, readStart,
-                   answers, readAnswers, collected>>
+                   responses, readResponses, collected>>
 
 (* A head is chosen once a write quorum has accepted it, whoever knows of that. *)
 Chosen(b) == Cardinality({ r \in group.replicas : b \in votes[r] }) >= group.writeQuorum
@@ -122,7 +122,7 @@ HAdopt(r, b) ==
 HCollect(r, q, counted) ==
     /\ Collect(r, q, accepted[r], counted)
     /\ collected' = collected \cup {lineage[accepted[r]]}
-    /\ UNCHANGED <<votes, lineage, observed, attemptStart, start, readStart, answers, readAnswers>>
+    /\ UNCHANGED <<votes, lineage, observed, attemptStart, start, readStart, responses, readResponses>>
 
 (* A node that comes back with what the others had accepted votes for it. *)
 (* What it proposes anew has the lineage of the head that it found.       *)
@@ -134,7 +134,7 @@ HRejoin(r, counted) ==
     /\ votes' = [votes EXCEPT ![r] = @ \cup ({accepted'[r]} \ {None})]
     /\ lineage' = IF isAnew THEN lineage @@ (b :> FoundLineage(r, counted)) ELSE lineage
     /\ start' = IF isAnew THEN start @@ (b :> attemptStart[r]) ELSE start
-    /\ UNCHANGED <<observed, attemptStart, readStart, answers, readAnswers, collected>>
+    /\ UNCHANGED <<observed, attemptStart, readStart, responses, readResponses, collected>>
 
 (* All others have discarded the votes that a lost disk had reported to them. *)
 (* They remain where they had made a quorum: a client may know of that.       *)
@@ -142,7 +142,7 @@ HGather(n, q) ==
     /\ Gather(n, q)
     /\ votes' = [votes EXCEPT ![n] = { b \in @ : Chosen(b) }]
     /\ UNCHANGED <<lineage, observed, attemptStart, start, readStart,
-                   answers, readAnswers, collected>>
+                   responses, readResponses, collected>>
 
 -----------------------------------------------------------------------------
 (* Quorum reads. *)
@@ -151,11 +151,11 @@ HReadBegins(q) ==
     /\ q \notin DOMAIN readStart
     /\ readStart' = readStart @@ (q :> observed)
     /\ UNCHANGED <<vars, votes, lineage, observed, attemptStart, start,
-                   answers, readAnswers, collected>>
+                   responses, readResponses, collected>>
 
 HReport(r, q) ==
     /\ q \in DOMAIN readStart
-    /\ q \notin DOMAIN readAnswers
+    /\ q \notin DOMAIN readResponses
     /\ Report(r, q)
     /\ UNCHANGED history
 
@@ -165,12 +165,12 @@ Gone ==
         \A line \in collected : Len(line) <= n
 
 HRead(q, counted, b) ==
-    /\ q \notin DOMAIN readAnswers
+    /\ q \notin DOMAIN readResponses
     /\ Read(q, counted, b)
-    /\ readAnswers' = readAnswers @@
+    /\ readResponses' = readResponses @@
            (q :> [ballot |-> b, generation |-> IF b = None THEN Gone ELSE HeadAt(b).generation])
     /\ observed' = Max(observed, HeadAt(b).generation)
-    /\ UNCHANGED <<votes, lineage, attemptStart, start, readStart, answers, collected>>
+    /\ UNCHANGED <<votes, lineage, attemptStart, start, readStart, responses, collected>>
 
 -----------------------------------------------------------------------------
 (* The acceptors keep their promises, and agree. *)
@@ -202,15 +202,15 @@ GenerationChain == \A b \in DOMAIN proposed : proposed[b].head.generation = Len(
 
 (* What was acknowledged is chosen, so it is never on a     *)
 (* minority of replicas alone; with Agreement, it survives. *)
-AcknowledgedIsChosen == \A answer \in answers : Chosen(answer.ballot)
+AcknowledgedIsChosen == \A response \in responses : Chosen(response.ballot)
 
 (* An answer is never older than what any client had seen before the operation began. *)
-AnswersAreFresh == \A answer \in answers : answer.generation >= start[answer.ballot]
+ResponsesAreFresh == \A response \in responses : response.generation >= start[response.ballot]
 
 ReadsAreChosen ==
-    \A q \in DOMAIN readAnswers : readAnswers[q].ballot = None \/ Chosen(readAnswers[q].ballot)
+    \A q \in DOMAIN readResponses : readResponses[q].ballot = None \/ Chosen(readResponses[q].ballot)
 
-ReadsAreFresh == \A q \in DOMAIN readAnswers : readAnswers[q].generation >= readStart[q]
+ReadsAreFresh == \A q \in DOMAIN readResponses : readResponses[q].generation >= readStart[q]
 
 (* A write id takes effect once, however often and wherever it is retried, as  *)
 (* long as the head remembers it, and until the path is deleted and forgotten. *)
@@ -274,7 +274,7 @@ Promises ==
     /\ Agreement
     /\ GenerationChain
     /\ AcknowledgedIsChosen
-    /\ AnswersAreFresh
+    /\ ResponsesAreFresh
     /\ ReadsAreChosen
     /\ ReadsAreFresh
     /\ WritesOnce

@@ -12,8 +12,8 @@
 EXTENDS Healing, Grants, TraceData
 
 VARIABLE
-    unanswered     \* ballot -> outcome: what was proposed here and not acknowledged yet, with the
-                   \* outcome that its client must get
+    pending     \* ballot -> outcome: what was proposed here and not acknowledged yet, with the
+                \* outcome that its client must get
 
 -----------------------------------------------------------------------------
 ReplayPrepare(e) ==
@@ -128,8 +128,8 @@ ReplayRefuse(e) ==
     /\ Refuse(Refuse_node(e), Refuse_step(e), Refuse_ballot(e))
 
 ReplayAcknowledge(e) ==
-    /\ Acknowledge_ballot(e) \in DOMAIN unanswered
-    /\ Acknowledge_outcome(e) = unanswered[Acknowledge_ballot(e)]
+    /\ Acknowledge_ballot(e) \in DOMAIN pending
+    /\ Acknowledge_outcome(e) = pending[Acknowledge_ballot(e)]
     /\ Acknowledge_generation(e) = proposed[Acknowledge_ballot(e)].head.generation
     /\ Acknowledge(Acknowledge_node(e), Acknowledge_ballot(e), Acknowledge_counted(e))
 
@@ -149,15 +149,15 @@ ReplayRead(e) ==
 
 -----------------------------------------------------------------------------
 (* A lost disk. *)
-ReplayMeet(e) ==
-    /\ Meet(Meet_node(e), Meet_of(e))
+ReplayFenceDisk(e) ==
+    /\ FenceDisk(FenceDisk_node(e), FenceDisk_of(e))
 
 ReplayGather(e) ==
-    /\ Gather_counted(e) = disk[Gather_node(e)].met
+    /\ Gather_counted(e) = disk[Gather_node(e)].fencedBy
     /\ Gather(Gather_node(e), Gather_read(e))
 
-ReplayTell(e) ==
-    /\ Report(Tell_node(e), Tell_read(e))
+ReplayNotify(e) ==
+    /\ Report(Notify_node(e), Notify_read(e))
 
 ReplayBack(e) ==
     /\ Back(Back_node(e), Back_read(e), Back_counted(e))
@@ -165,25 +165,25 @@ ReplayBack(e) ==
 (* An event about a lost disk concerns all of the node's paths.  For *)
 (* those that the node has already recovered, it changes nothing.    *)
 SaysNothingNew(e) ==
-    \/ Kind(e) = K_Meet /\ ~disk[Meet_of(e)].behind
+    \/ Kind(e) = K_FenceDisk /\ ~disk[FenceDisk_of(e)].behind
     \/ Kind(e) = K_Gather /\ ~disk[Gather_node(e)].behind
-    \/ Kind(e) = K_Tell /\ ~(MayVote(Tell_node(e)) /\ Tell_read(e) \in DOMAIN reads)
+    \/ Kind(e) = K_Notify /\ ~(MayVote(Notify_node(e)) /\ Notify_read(e) \in DOMAIN reads)
     \/ Kind(e) = K_Back /\ ~disk[Back_node(e)].behind
 
 ReplayOfLostDisk(e) ==
-    \/ Kind(e) = K_Meet /\ ReplayMeet(e)
+    \/ Kind(e) = K_FenceDisk /\ ReplayFenceDisk(e)
     \/ Kind(e) = K_Gather /\ ReplayGather(e)
-    \/ Kind(e) = K_Tell /\ ReplayTell(e)
+    \/ Kind(e) = K_Notify /\ ReplayNotify(e)
     \/ Kind(e) = K_Back /\ ReplayBack(e)
 
 -----------------------------------------------------------------------------
 (* A client gets the outcome that was proposed for it, and gets it once. *)
-UnansweredAfter(e) ==
-    CASE Kind(e) = K_Propose     -> unanswered @@ (Propose_ballot(e) :> Propose_outcome(e))
-      [] Kind(e) = K_Claim       -> unanswered @@ (Claim_ballot(e) :> Claim_outcome(e))
+PendingAfter(e) ==
+    CASE Kind(e) = K_Propose     -> pending @@ (Propose_ballot(e) :> Propose_outcome(e))
+      [] Kind(e) = K_Claim       -> pending @@ (Claim_ballot(e) :> Claim_outcome(e))
       [] Kind(e) = K_Acknowledge ->
-             [b \in DOMAIN unanswered \ {Acknowledge_ballot(e)} |-> unanswered[b]]
-      [] OTHER                   -> unanswered
+             [b \in DOMAIN pending \ {Acknowledge_ballot(e)} |-> pending[b]]
+      [] OTHER                   -> pending
 
 RegisterStep(e) ==
     \/ Kind(e) = K_Accept /\ ReplayAccept(e)

@@ -33,21 +33,21 @@ VARIABLES
     stored,     \* "version": the head has it; "garbage": only its bytes are left; "nothing"
     lock,       \* the version's lock
     due,        \* does a lifecycle rule select the version, with the tags that it has now?
-    judged,     \* what the lifecycle worker holds: "nothing", or a "current" or "stale" verdict
+    selection,     \* what the lifecycle worker holds: "nothing", or a "current" or "stale" verdict
     by          \* who made the last change: "client", "bypass" (a client with that right), "rule"
 
-vars == <<now, heard, stored, lock, due, judged, by>>
+vars == <<now, heard, stored, lock, due, selection, by>>
 
 TypeOK ==
     /\ now \in Time /\ heard \in [Node -> Time] /\ lock \in Lock /\ due \in BOOLEAN
     /\ stored \in {"version", "garbage", "nothing"}
-    /\ judged \in {"nothing", "current", "stale"}
+    /\ selection \in {"nothing", "current", "stale"}
     /\ by \in {"client", "bypass", "rule"}
 
 Init ==
     /\ now = 0 /\ heard = [n \in Node |-> 0]
     /\ stored = "version" /\ lock \in Lock /\ due \in BOOLEAN
-    /\ judged = "nothing" /\ by = "client"
+    /\ selection = "nothing" /\ by = "client"
 
 (* The latest time that the clocks of a majority have reached.  One of *)
 (* them is not faulty, so this is at most Skew ahead of the true time. *)
@@ -58,12 +58,12 @@ QuorumTime == CHOOSE time \in Time : Reached(time) /\ ~Reached(time + 1)
 Tick ==
     /\ now < TimeMax
     /\ now' = now + 1
-    /\ UNCHANGED <<heard, stored, lock, due, judged, by>>
+    /\ UNCHANGED <<heard, stored, lock, due, selection, by>>
 
 Hear(n, time) ==
     /\ n \in Faulty \/ time <= now + Skew
     /\ heard' = [heard EXCEPT ![n] = time]
-    /\ UNCHANGED <<now, stored, lock, due, judged, by>>
+    /\ UNCHANGED <<now, stored, lock, due, selection, by>>
 
 (* A change of the version's lock or tags.  It makes a new generation, *)
 (* so a verdict on the one before is stale.                            *)
@@ -71,34 +71,34 @@ Amend(who, new, selected) ==
     /\ stored = "version"
     /\ MayRelock(lock, new, QuorumTime, who = "bypass")
     /\ lock' = new /\ due' = selected /\ by' = who
-    /\ judged' = IF judged = "nothing" THEN judged ELSE "stale"
+    /\ selection' = IF selection = "nothing" THEN selection ELSE "stale"
     /\ UNCHANGED <<now, heard, stored>>
 
 Remove(who) ==
     /\ stored = "version"
     /\ MayRemove(lock, QuorumTime, who = "bypass")
     /\ stored' = "garbage" /\ by' = who
-    /\ lock' = NoLock /\ due' = FALSE /\ judged' = "nothing"
+    /\ lock' = NoLock /\ due' = FALSE /\ selection' = "nothing"
     /\ UNCHANGED <<now, heard>>
 
 (* The lifecycle worker reads the head, and finds the version due. *)
-Judge ==
+Select ==
     /\ due
-    /\ judged' = "current"
+    /\ selection' = "current"
     /\ UNCHANGED <<now, heard, stored, lock, due, by>>
 
 (* It deletes on the condition that the generation is the one it judged. *)
-Expire == judged = "current" /\ Remove("rule")
+Expire == selection = "current" /\ Remove("rule")
 
 (* Parts are deleted when no version names them, tombstones are heads without versions (Healing), *)
 (* and a bucket is deleted only without versions (Bucket).  Eviction loses nothing (Tiering).     *)
 Collect ==
     /\ stored = "garbage"
     /\ stored' = "nothing"
-    /\ UNCHANGED <<now, heard, lock, due, judged, by>>
+    /\ UNCHANGED <<now, heard, lock, due, selection, by>>
 
 Next ==
-    \/ Tick \/ Judge \/ Expire \/ Collect
+    \/ Tick \/ Select \/ Expire \/ Collect
     \/ \E n \in Node, time \in Time : Hear(n, time)
     \/ \E who \in {"client", "bypass"} :
           \/ Remove(who)

@@ -10,7 +10,7 @@
 (* bytes may come again.  So the condition of a long-delayed request may   *)
 (* hold by accident, and an old body replace a new one that has the bytes  *)
 (* of a still older one.  Hence a body may be evicted from the disks only  *)
-(* when its archive record is settled: no older request can be alive.  A   *)
+(* when its archive record is finalized: no older request can be alive.  A   *)
 (* request's lifetime begins when its head is read, and not at the look: a *)
 (* node that read a head long ago and looks only now would send an old     *)
 (* request, too.                                                           *)
@@ -27,19 +27,19 @@
 EXTENDS Integers
 
 VARIABLES
-    looked,        \* [node -> Look]        the node's last look, until it has led to a request
+    probed,        \* [node -> Probe]        the node's last look, until it has led to a request
     shipping,      \* [node -> generation]  what it has sent and not had an answer to; 0 for nothing
     knows,         \* [node -> generation]  what the archive holds, according to the node's last
                    \* look or answer
     archived,      \* [node -> generation]  durable: what the archive is recorded to hold, or
                    \* something newer
-    settled,       \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
-                   \* more
+    finalized,       \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
+                     \* more
     sent,          \* the generations of all bodies ever sent: those that an object of ours may have
-    recorded       \* [generation, settled]: all that any node has recorded, and may report to the
+    recorded       \* [generation, finalized]: all that any node has recorded, and may report to the
                    \* others
 
-tieringVars == <<looked, shipping, knows, archived, settled, sent, recorded>>
+tieringVars == <<probed, shipping, knows, archived, finalized, sent, recorded>>
 
 -----------------------------------------------------------------------------
 (* A head as a quorum reported it, and an object as found. *)
@@ -49,17 +49,17 @@ ObjectFound == [present : BOOLEAN, generation : Nat, etag : Nat]
 NoObject == [present |-> FALSE, generation |-> 0, etag |-> 0]
 
 (* A look: both of these, with the record at that time. *)
-NoLook == [head   |-> [generation |-> 0, deleted |-> FALSE, etag |-> 0],
-           found  |-> NoObject,
-           record |-> 0]
+NoProbe == [head   |-> [generation |-> 0, deleted |-> FALSE, etag |-> 0],
+            found  |-> NoObject,
+            record |-> 0]
 
 (* What a look shows the archive to hold.  An object from elsewhere has generation *)
 (* 0.  If the head is deleted, an empty archive is just what that head should      *)
 (* leave there; for any other head, it may be left by anything that was deleted.   *)
-Shows(look) ==
-    CASE look.found.present                       -> look.found.generation
-      [] ~look.found.present /\ look.head.deleted  -> look.head.generation
-      [] ~look.found.present /\ ~look.head.deleted -> 0
+Shows(probe) ==
+    CASE probe.found.present                       -> probe.found.generation
+      [] ~probe.found.present /\ probe.head.deleted  -> probe.head.generation
+      [] ~probe.found.present /\ ~probe.head.deleted -> 0
 
 (* The condition of a request: the archive still holds what was seen. *)
 EtagIs(etag) == [kind |-> "etag_is", etag |-> etag]
@@ -68,11 +68,11 @@ Absent == [kind |-> "absent", etag |-> 0]
 Unchanged(found) == IF found.present THEN EtagIs(found.etag) ELSE Absent
 
 TieringInit(nodes) ==
-    /\ looked = [n \in nodes |-> NoLook]
+    /\ probed = [n \in nodes |-> NoProbe]
     /\ shipping = [n \in nodes |-> 0]
     /\ knows = [n \in nodes |-> 0]
     /\ archived = [n \in nodes |-> 0]
-    /\ settled = [n \in nodes |-> FALSE]
+    /\ finalized = [n \in nodes |-> FALSE]
     /\ sent = {}
     /\ recorded = {}
 
@@ -80,34 +80,34 @@ TieringInit(nodes) ==
 (* Look at the archive, with the head that a quorum reported before.  An object  *)
 (* that claims one of our generations was sent by one of our nodes.  A look      *)
 (* abandons whatever this node is still waiting for: that answer may never come. *)
-Look(n, head, found) ==
+Probe(n, head, found) ==
     /\ head.generation > 0
     /\ found.present = (found.etag # 0)
     /\ found.generation > 0 => found.present
     /\ found.generation > 0 => found.generation \in sent
-    /\ looked' = [looked EXCEPT ![n] = [head |-> head, found |-> found, record |-> archived[n]]]
+    /\ probed' = [probed EXCEPT ![n] = [head |-> head, found |-> found, record |-> archived[n]]]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
-    /\ UNCHANGED <<archived, settled, sent, recorded>>
+    /\ UNCHANGED <<archived, finalized, sent, recorded>>
 
 (* Send the head that was read: only over something older, and on condition that the      *)
 (* archive still holds what was seen.  A look is good for one request: after that, only   *)
 (* another look can show whether it arrived.  And it must be sent soon after the head was *)
-(* read; otherwise, the request may be alive when others rely on its being dead (Settle). *)
+(* read; otherwise, the request may be alive when others rely on its being dead (Finalize). *)
 Ship(n, condition, inTime) ==
     /\ inTime
-    /\ looked[n].head.generation > looked[n].found.generation
-    /\ looked[n].head.deleted => looked[n].found.present
-    /\ condition = Unchanged(looked[n].found)
-    /\ shipping' = [shipping EXCEPT ![n] = looked[n].head.generation]
-    /\ sent' = IF looked[n].head.deleted THEN sent ELSE sent \cup {looked[n].head.generation}
-    /\ looked' = [looked EXCEPT ![n] = NoLook]
-    /\ UNCHANGED <<knows, archived, settled, recorded>>
+    /\ probed[n].head.generation > probed[n].found.generation
+    /\ probed[n].head.deleted => probed[n].found.present
+    /\ condition = Unchanged(probed[n].found)
+    /\ shipping' = [shipping EXCEPT ![n] = probed[n].head.generation]
+    /\ sent' = IF probed[n].head.deleted THEN sent ELSE sent \cup {probed[n].head.generation}
+    /\ probed' = [probed EXCEPT ![n] = NoProbe]
+    /\ UNCHANGED <<knows, archived, finalized, recorded>>
 
 (* A look that leads to nothing is forgotten: there was nothing to do, or it is too old. *)
 GiveUp(n) ==
-    /\ looked' = [looked EXCEPT ![n] = NoLook]
-    /\ UNCHANGED <<shipping, knows, archived, settled, sent, recorded>>
+    /\ probed' = [probed EXCEPT ![n] = NoProbe]
+    /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded>>
 
 (* The archive answers that it has carried out the request. *)
 Shipped(n, generation) ==
@@ -115,45 +115,45 @@ Shipped(n, generation) ==
     /\ generation = shipping[n]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = generation]
-    /\ UNCHANGED <<looked, archived, settled, sent, recorded>>
+    /\ UNCHANGED <<probed, archived, finalized, sent, recorded>>
 
 -----------------------------------------------------------------------------
 (* Record what the archive holds, because of an answer, a look, or another node's      *)
 (* record.  Nothing came before the first generation, so no older request can be       *)
-(* alive.  And what is settled once is settled for all nodes, as nothing older is ever *)
+(* alive.  And what is finalized once is finalized for all nodes, as nothing older is ever *)
 (* sent again.  A record only grows, because reports from other nodes may be late.     *)
-Confirm(n, generation, by, isSettled) ==
-    /\ by = "told" => [generation |-> generation, settled |-> isSettled] \in recorded
-    /\ by # "told" => generation = knows[n]
-    /\ by # "told" => isSettled = (generation = 1)
-    /\ generation > archived[n] \/ (generation = archived[n] /\ isSettled /\ ~settled[n])
+Confirm(n, generation, by, isFinalized) ==
+    /\ by = "learned" => [generation |-> generation, finalized |-> isFinalized] \in recorded
+    /\ by # "learned" => generation = knows[n]
+    /\ by # "learned" => isFinalized = (generation = 1)
+    /\ generation > archived[n] \/ (generation = archived[n] /\ isFinalized /\ ~finalized[n])
     /\ archived' = [archived EXCEPT ![n] = generation]
-    /\ settled' = [settled EXCEPT ![n] = isSettled]
-    /\ recorded' = recorded \cup {[generation |-> generation, settled |-> isSettled]}
-    /\ UNCHANGED <<looked, shipping, knows, sent>>
+    /\ finalized' = [finalized EXCEPT ![n] = isFinalized]
+    /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> isFinalized]}
+    /\ UNCHANGED <<probed, shipping, knows, sent>>
 
 (* Another look, a request's maximum lifetime after the record was    *)
 (* made: every request for a head that was read before is dead, and   *)
 (* the archive still holds what is recorded.  So it will from now on. *)
-Settle(n, generation, waited) ==
+Finalize(n, generation, waited) ==
     /\ waited
     /\ generation > 0
     /\ generation = archived[n]
-    /\ ~settled[n]
-    /\ Shows(looked[n]) = generation
-    /\ looked[n].record = generation
-    /\ settled' = [settled EXCEPT ![n] = TRUE]
-    /\ recorded' = recorded \cup {[generation |-> generation, settled |-> TRUE]}
-    /\ UNCHANGED <<looked, shipping, knows, archived, sent>>
+    /\ ~finalized[n]
+    /\ Shows(probed[n]) = generation
+    /\ probed[n].record = generation
+    /\ finalized' = [finalized EXCEPT ![n] = TRUE]
+    /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> TRUE]}
+    /\ UNCHANGED <<probed, shipping, knows, archived, sent>>
 
 (* The archive holds something older, or nothing: an old       *)
 (* request arrived after all.  The head must be shipped again. *)
-Doubt(n) ==
-    /\ looked[n] # NoLook
-    /\ Shows(looked[n]) < archived[n]
+Invalidate(n) ==
+    /\ probed[n] # NoProbe
+    /\ Shows(probed[n]) < archived[n]
     /\ archived' = [archived EXCEPT ![n] = 0]
-    /\ settled' = [settled EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<looked, shipping, knows, sent, recorded>>
+    /\ finalized' = [finalized EXCEPT ![n] = FALSE]
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
 
 (* The body of the head that this replica has accepted may be deleted from *)
 (* its disk.  Something newer in the archive is enough: only what a quorum *)
@@ -162,49 +162,49 @@ Doubt(n) ==
 (* stays until the upload is over: the archive has nothing for the upload. *)
 Evict(n, generation, isUploading) ==
     /\ archived[n] >= generation
-    /\ settled[n]
+    /\ finalized[n]
     /\ ~isUploading
     /\ UNCHANGED tieringVars
 
 (* A replica forgets a head without versions (Collect of Healing), and its archive record  *)
-(* with it.  After that, no node is left to ship the deletion again, so it must be settled *)
+(* with it.  After that, no node is left to ship the deletion again, so it must be finalized *)
 (* in the archive, unless the path is not archived: whatever a late request restored would *)
 (* stay there.  `generation` is the deletion's.  It is 0 for a vacant head, which is none: *)
 (* either nothing was ever written, or some replica has already forgotten the deletion.    *)
 ForgetRecord(n, generation, isTiered) ==
     /\ archived[n] = 0 => (generation = 0 \/ ~isTiered)
     /\ archived[n] > 0 => archived[n] >= generation
-    /\ archived[n] > 0 => (generation = 0 \/ settled[n])
+    /\ archived[n] > 0 => (generation = 0 \/ finalized[n])
     /\ archived' = [archived EXCEPT ![n] = 0]
-    /\ settled' = [settled EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<looked, shipping, knows, sent, recorded>>
+    /\ finalized' = [finalized EXCEPT ![n] = FALSE]
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
 
 (* Acknowledge a write-through to its client. *)
-Answer(n, generation) ==
+Respond(n, generation) ==
     /\ knows[n] >= generation
     /\ UNCHANGED tieringVars
 
 (* A process dies and comes back: its records are     *)
 (* durable, but its looks and requests are forgotten. *)
 Forget(n) ==
-    /\ looked' = [looked EXCEPT ![n] = NoLook]
+    /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = 0]
-    /\ UNCHANGED <<archived, settled, sent, recorded>>
+    /\ UNCHANGED <<archived, finalized, sent, recorded>>
 
 (* The row of one path is lost, and its archive record with it. *)
 LoseRecord(n) ==
     /\ archived' = [archived EXCEPT ![n] = 0]
-    /\ settled' = [settled EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<looked, shipping, knows, sent, recorded>>
+    /\ finalized' = [finalized EXCEPT ![n] = FALSE]
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
 
 (* A node's disk is lost, and its archive records with it: it looks at the archive again. *)
 ForgetAll(n) ==
-    /\ looked' = [looked EXCEPT ![n] = NoLook]
+    /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = 0]
     /\ archived' = [archived EXCEPT ![n] = 0]
-    /\ settled' = [settled EXCEPT ![n] = FALSE]
+    /\ finalized' = [finalized EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<sent, recorded>>
 
 -----------------------------------------------------------------------------
@@ -212,13 +212,13 @@ ForgetAll(n) ==
 (* whether it is right depends on the requests that are alive (TieringMC).                     *)
 TieringNext ==
     \E n \in DOMAIN archived :
-        \/ \E read \in HeadRead, found \in ObjectFound : Look(n, read, found)
-        \/ Ship(n, Unchanged(looked[n].found), TRUE)
+        \/ \E read \in HeadRead, found \in ObjectFound : Probe(n, read, found)
+        \/ Ship(n, Unchanged(probed[n].found), TRUE)
         \/ Shipped(n, shipping[n]) \/ GiveUp(n)
-        \/ \E by \in {"ship", "look"} : Confirm(n, knows[n], by, knows[n] = 1)
-        \/ \E record \in recorded : Confirm(n, record.generation, "told", record.settled)
-        \/ Settle(n, archived[n], TRUE) \/ Doubt(n)
-        \/ Evict(n, archived[n], FALSE) \/ Answer(n, knows[n])
+        \/ \E by \in {"ship", "probe"} : Confirm(n, knows[n], by, knows[n] = 1)
+        \/ \E record \in recorded : Confirm(n, record.generation, "learned", record.finalized)
+        \/ Finalize(n, archived[n], TRUE) \/ Invalidate(n)
+        \/ Evict(n, archived[n], FALSE) \/ Respond(n, knows[n])
         \/ ForgetRecord(n, archived[n], TRUE) \/ LoseRecord(n)
         \/ Forget(n) \/ ForgetAll(n)
 
@@ -229,13 +229,13 @@ TieringSpec == (\E nodes \in SUBSET Nat : TieringInit(nodes)) /\ TieringSteps
 -----------------------------------------------------------------------------
 TieringTypeOK ==
     LET nodes == DOMAIN archived IN
-    /\ looked \in [nodes -> {NoLook} \cup [head : HeadRead, found : ObjectFound, record : Nat]]
+    /\ probed \in [nodes -> {NoProbe} \cup [head : HeadRead, found : ObjectFound, record : Nat]]
     /\ shipping \in [nodes -> Nat]
     /\ knows \in [nodes -> Nat]
     /\ archived \in [nodes -> Nat]
-    /\ settled \in [nodes -> BOOLEAN]
+    /\ finalized \in [nodes -> BOOLEAN]
     /\ sent \subseteq Nat
-    /\ recorded \subseteq [generation : Nat, settled : BOOLEAN]
+    /\ recorded \subseteq [generation : Nat, finalized : BOOLEAN]
 
 THEOREM EachVariableOfTieringHasItsType == TieringSpec => []TieringTypeOK
 =============================================================================

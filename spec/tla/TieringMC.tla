@@ -29,9 +29,9 @@ CONSTANTS
                    \* body
     Found,         \* what the archive may hold at the start
     RequestMax,    \* bound on requests in progress
-    Tells,         \* whether nodes report their records to each other
+    Notifies,         \* whether nodes report their records to each other
     Restarts,      \* whether nodes restart
-    Answers,       \* whether clients of a write-through wait
+    Responses,       \* whether clients of a write-through wait
     Collects,      \* whether nodes learn of deletions, and forget them
     Copies         \* whether uploads copy parts of bodies
 
@@ -40,7 +40,7 @@ ASSUME HeadsAreEtags == Heads \in Seq(Nat)
 ASSUME ObjectsAreFound == Found \subseteq ObjectFound
 ASSUME BoundsAreGiven ==
     /\ RequestMax \in Nat
-    /\ {Tells, Restarts, Answers, Collects, Copies} \subseteq BOOLEAN
+    /\ {Notifies, Restarts, Responses, Collects, Copies} \subseteq BOOLEAN
 
 VARIABLES
     newest,        \* the generation of the newest chosen head
@@ -100,7 +100,7 @@ Write(replicas) ==
     /\ newest' = newest + 1
     /\ has' = [n \in Node |-> IF n \in replicas THEN newest + 1 ELSE has[n]]
     /\ evicted' = [n \in Node |-> evicted[n] /\ n \notin replicas]
-    /\ reached' = IF Answers THEN Max(reached, Held(archive, newest + 1)) ELSE reached
+    /\ reached' = IF Responses THEN Max(reached, Held(archive, newest + 1)) ELSE reached
     /\ UNCHANGED <<tieringVars, forgot, archive, requests, round, calm, undone, early>>
 
 (* A quorum read, or the acknowledgement of a write: it has the head that was the *)
@@ -113,17 +113,17 @@ ReadHead(n) ==
     /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, archive,
                    requests, calm, reached, undone, early>>
 
-Waits(n) == archived[n] > 0 /\ ~settled[n]
+Waits(n) == archived[n] > 0 /\ ~finalized[n]
 
 (* Whether anything is alive that began before n put its record there. *)
 AliveBefore(n) ==
     \/ \E m \in Node : n \in round[m].since
     \/ \E r \in requests : n \in r.since
 
-MCLook(n) ==
+MCProbe(n) ==
     /\ round[n] # NoRound
-    /\ looked[n] = NoLook
-    /\ Look(n, HeadOf(round[n].generation), archive)
+    /\ probed[n] = NoProbe
+    /\ Probe(n, HeadOf(round[n].generation), archive)
     /\ calm' = [calm EXCEPT ![n] = Waits(n) /\ ~AliveBefore(n)]
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, round, reached, undone, early>>
 
@@ -138,18 +138,18 @@ MCGiveUp(n) ==
 MCShip(n) ==
     /\ Cardinality(requests) < RequestMax
     /\ round[n] # NoRound
-    /\ looked[n] # NoLook
-    /\ Ship(n, Unchanged(looked[n].found), TRUE)
+    /\ probed[n] # NoProbe
+    /\ Ship(n, Unchanged(probed[n].found), TRUE)
     /\ requests' = requests \cup
-           {[by |-> n, head |-> looked[n].head, seen |-> looked[n].found,
-             condition |-> Unchanged(looked[n].found),
+           {[by |-> n, head |-> probed[n].head, seen |-> probed[n].found,
+             condition |-> Unchanged(probed[n].found),
              since |-> round[n].since]}
     /\ round' = [round EXCEPT ![n] = NoRound]
     /\ calm' = [calm EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
 (* The archive carries out a request if it holds what the condition requires. *)
-Meets(condition) ==
+Satisfies(condition) ==
     CASE condition.kind = "absent"  -> ~archive.present
       [] condition.kind = "etag_is" -> archive.present /\ archive.etag = condition.etag
       [] condition.kind = "none"    -> TRUE
@@ -158,10 +158,10 @@ SameBytes(object, other) == object.present = other.present /\ object.etag = othe
 
 Done(r) ==
     LET object == IF r.head.deleted THEN NoObject ELSE Object(r.head.generation, r.head.etag) IN
-    /\ Meets(r.condition)
+    /\ Satisfies(r.condition)
     /\ archive' = object
     /\ requests' = requests \ {r}
-    /\ reached' = IF Answers THEN Max(reached, Held(object, newest)) ELSE reached
+    /\ reached' = IF Responses THEN Max(reached, Held(object, newest)) ELSE reached
     /\ undone' = \/ undone
                   \/ /\ Held(archive, newest) > r.head.generation
                      /\ ~(SameBytes(r.seen, archive) /\ r.seen.generation < r.head.generation)
@@ -172,7 +172,7 @@ Land(r) ==
     /\ Done(r)
     /\ UNCHANGED tieringVars
 
-LandAndAnswer(r) ==
+LandAndRespond(r) ==
     /\ Done(r)
     /\ Shipped(r.by, r.head.generation)
 
@@ -192,19 +192,19 @@ NoteRecord(n, waits) ==
     /\ requests' = { [r EXCEPT !.since = IF waits THEN @ \cup {n} ELSE @ \ {n}] : r \in requests }
     /\ calm' = [calm EXCEPT ![n] = FALSE]
 
-MCConfirm(n, generation, by, isSettled) ==
-    /\ by = "told" => Tells
-    /\ Confirm(n, generation, by, isSettled)
-    /\ NoteRecord(n, ~isSettled)
+MCConfirm(n, generation, by, isFinalized) ==
+    /\ by = "learned" => Notifies
+    /\ Confirm(n, generation, by, isFinalized)
+    /\ NoteRecord(n, ~isFinalized)
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
-MCSettle(n) ==
-    /\ Settle(n, archived[n], calm[n])
+MCFinalize(n) ==
+    /\ Finalize(n, archived[n], calm[n])
     /\ NoteRecord(n, FALSE)
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
-MCDoubt(n) ==
-    /\ Doubt(n)
+MCInvalidate(n) ==
+    /\ Invalidate(n)
     /\ NoteRecord(n, FALSE)
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
@@ -233,9 +233,9 @@ EndUpload(n) ==
     /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, archive, requests,
                    round, calm, reached, undone, early>>
 
-MCAnswer(n, generation) ==
-    /\ Answers
-    /\ Answer(n, generation)
+MCRespond(n, generation) ==
+    /\ Responses
+    /\ Respond(n, generation)
     /\ early' = (early \/ generation > reached)
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, round, calm, reached, undone>>
 
@@ -282,16 +282,16 @@ MCRestart(n) ==
 
 MCStep ==
     \/ \E replicas \in Placed : Write(replicas)
-    \/ \E r \in requests : Land(r) \/ LandAndAnswer(r) \/ Expire(r)
+    \/ \E r \in requests : Land(r) \/ LandAndRespond(r) \/ Expire(r)
     \/ \E n \in Shippers : ReadHead(n)
     \/ \E n \in Node :
-           \/ MCLook(n) \/ MCGiveUp(n) \/ MCShip(n)
-           \/ MCSettle(n) \/ MCDoubt(n) \/ MCEvict(n) \/ MCAdopt(n) \/ MCRestart(n)
+           \/ MCProbe(n) \/ MCGiveUp(n) \/ MCShip(n)
+           \/ MCFinalize(n) \/ MCInvalidate(n) \/ MCEvict(n) \/ MCAdopt(n) \/ MCRestart(n)
            \/ MCCollect(n) \/ MCCollectVacant(n)
            \/ \E generation \in 1..newest :
-                  \/ MCAnswer(n, generation)
-                  \/ \E by \in {"ship", "told"}, isSettled \in BOOLEAN :
-                         MCConfirm(n, generation, by, isSettled)
+                  \/ MCRespond(n, generation)
+                  \/ \E by \in {"ship", "learned"}, isFinalized \in BOOLEAN :
+                         MCConfirm(n, generation, by, isFinalized)
 
 MCNext ==
     \/ MCStep /\ UNCHANGED copied
@@ -311,7 +311,7 @@ NothingLost ==
 NothingUndone == ~undone
 
 (* When a write-through is acknowledged, the archive has held its generation, or a newer one. *)
-AnsweredIsArchived == ~early
+AcknowledgedIsArchived == ~early
 
 (* The archive holds this generation or a newer one for    *)
 (* good: no request can put anything older there any more. *)
@@ -320,19 +320,19 @@ IsFinal(generation) ==
     /\ \A r \in requests : r.head.generation >= generation
     /\ \A n \in Node : round[n] # NoRound => round[n].generation >= generation
 
-EvictedOnlySettled == \A n \in Node : evicted[n] => IsFinal(has[n])
+EvictedOnlyFinalized == \A n \in Node : evicted[n] => IsFinal(has[n])
 
 (* An upload can be completed: the parts that were acknowledged are on the disks that got them. *)
 CopiedIsKept == \A n \in Node : copied[n] > 0 /\ copied[n] = has[n] => ~evicted[n]
 
-SettledIsFinal == \A n \in Node : settled[n] => IsFinal(archived[n])
+FinalizedStays == \A n \in Node : finalized[n] => IsFinal(archived[n])
 
 (* What is forgotten is gone from the archive for good: no node would ship its deletion again. *)
 ForgottenIsFinal == \A n \in Node : forgot[n] > 0 => IsFinal(forgot[n])
 
 (* When nothing is left to do, the archive holds the newest head and nothing else. *)
 ConvergesWhenQuiet ==
-    (newest > 0 /\ requests = {} /\ \A n \in Node : archived[n] = newest /\ settled[n]) =>
+    (newest > 0 /\ requests = {} /\ \A n \in Node : archived[n] = newest /\ finalized[n]) =>
         archive = IF IsDeleted(newest) THEN NoObject ELSE Object(newest, Heads[newest])
 
 -----------------------------------------------------------------------------
@@ -342,10 +342,10 @@ THEOREM TheNewestBodyIsOnADiskOrInTheArchive == MCSpec => []NothingLost
 
 THEOREM TheArchiveNeverGoesBackInTime == MCSpec => []NothingUndone
 
-THEOREM AWriteThroughIsAnsweredOnceTheArchiveHasIt == MCSpec => []AnsweredIsArchived
+THEOREM AWriteThroughIsAcknowledgedOnceArchived == MCSpec => []AcknowledgedIsArchived
 
-THEOREM WhatIsSettledInTheArchiveStaysThere ==
-    MCSpec => [](SettledIsFinal /\ EvictedOnlySettled /\ ForgottenIsFinal)
+THEOREM WhatIsFinalizedInTheArchiveStaysThere ==
+    MCSpec => [](FinalizedStays /\ EvictedOnlyFinalized /\ ForgottenIsFinal)
 
 THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
 
@@ -371,7 +371,7 @@ SomeObjects ==
 
 (* Values that no longer matter do not distinguish states. *)
 View ==
-    <<looked, shipping, knows, archived, settled, newest, has, evicted, copied, forgot,
+    <<probed, shipping, knows, archived, finalized, newest, has, evicted, copied, forgot,
       archive, requests, round, calm, undone, early,
-      IF Tells THEN recorded ELSE {}, IF Answers THEN reached ELSE 0>>
+      IF Notifies THEN recorded ELSE {}, IF Responses THEN reached ELSE 0>>
 =============================================================================

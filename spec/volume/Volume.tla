@@ -138,7 +138,7 @@ Begin(r, g, S) ==
     /\ UNCHANGED <<slots, journal, epoch, maps, gateway>>
 
 (* A snapshot, or a read beside the writer, goes to the journal itself.    *)
-Look(r) ==
+BeginRead(r) ==
     /\ r \notin DOMAIN request
     /\ journal # <<>>
     /\ request' = request @@ (r :> [at |-> 0, admitted |-> TRUE, needs |-> Len(journal)])
@@ -148,7 +148,7 @@ Known(r) == IF request[r].at = 0 THEN Len(journal) ELSE gateway[request[r].at].s
 
 (* All values are from one image.  A flush has none.  A request that       *)
 (* fails is never answered.                                                *)
-Answer(r, n, values) ==
+Respond(r, n, values) ==
     /\ r \in DOMAIN request
     /\ request[r].admitted
     /\ request[r].needs <= n

@@ -11,10 +11,10 @@ CONSTANTS EpochsMax, ValueMax, RecordsMax, Slots
 VARIABLES
     value,      \* the last value that was written
     promised,   \* [Sector -> the newest value that was flushed or read]
-    owed,       \* the oldest values that the request in progress may return
+    required,       \* the oldest values that the request in progress may return
     seen        \* what the last step returned to a client
 
-ghosts == <<value, promised, owed, seen>>
+ghosts == <<value, promised, required, seen>>
 
 Origin == [s \in Sector |-> 1]
 Newest(a, b) == [s \in Sector |-> Max({a[s], b[s]})]
@@ -40,35 +40,35 @@ ClientWrites ==
     /\ value < ValueMax
     /\ \E g \in DOMAIN gateway, s \in Sector : Write(g, [NoChanges EXCEPT ![s] = value + 1])
     /\ value' = value + 1
-    /\ UNCHANGED <<promised, owed, seen>>
+    /\ UNCHANGED <<promised, required, seen>>
 
 (* A read at the writer owes its client all answered writes.  A reader     *)
 (* beside the writer may have seen a record that the writer has not had    *)
 (* acknowledged yet; but then the writer has answered its writes, too.     *)
 ClientAsks ==
-    /\ \/ Look(1) /\ owed' = promised
+    /\ \/ BeginRead(1) /\ required' = promised
        \/ \E g \in DOMAIN gateway, S \in (SUBSET Sector) \ {{}} :
-              Begin(1, g, S) /\ owed' = Only(S, Newest(promised, Written(g)))
+              Begin(1, g, S) /\ required' = Only(S, Newest(promised, Written(g)))
     /\ request'[1].admitted   \* the others fail, which changes nothing
     /\ UNCHANGED <<value, promised, seen>>
 
-ClientIsAnswered ==
+ClientGetsResponse ==
     /\ request # <<>>
     /\ \E n \in DOMAIN journal :
-           \/ Answer(1, n, NoChanges) /\ seen' = NoChanges /\ owed' = NoChanges
-           \/ \E image \in [Touched(owed) -> 0..value] :
-                  /\ Answer(1, n, Only(Touched(owed), image))
-                  /\ seen' = Only(Touched(owed), image) /\ owed' = owed
-    /\ promised' = Newest(promised, Newest(owed, seen'))
+           \/ Respond(1, n, NoChanges) /\ seen' = NoChanges /\ required' = NoChanges
+           \/ \E image \in [Touched(required) -> 0..value] :
+                  /\ Respond(1, n, Only(Touched(required), image))
+                  /\ seen' = Only(Touched(required), image) /\ required' = required
+    /\ promised' = Newest(promised, Newest(required, seen'))
     /\ UNCHANGED value
 
 (* An answer is kept for one state, in which the invariants judge it.      *)
-Forget == seen' = NoChanges /\ owed' = NoChanges /\ UNCHANGED <<vars, value, promised>>
+Forget == seen' = NoChanges /\ required' = NoChanges /\ UNCHANGED <<vars, value, promised>>
 
 Next == IF seen # NoChanges THEN Forget
-        ELSE (Internal /\ UNCHANGED ghosts) \/ ClientWrites \/ ClientAsks \/ ClientIsAnswered
+        ELSE (Internal /\ UNCHANGED ghosts) \/ ClientWrites \/ ClientAsks \/ ClientGetsResponse
 
-Spec == /\ Init /\ value = 1 /\ promised = Origin /\ owed = NoChanges /\ seen = NoChanges
+Spec == /\ Init /\ value = 1 /\ promised = Origin /\ required = NoChanges /\ seen = NoChanges
         /\ [][Next]_<<vars, ghosts>>
 
 -----------------------------------------------------------------------------
@@ -79,7 +79,7 @@ OneWriter == \A n \in 2..Last : journal[n - 1].epoch <= journal[n].epoch
 MapIsStored == Last > 0 => journal[Last].map \in maps
 RecoversAll == Last > 0 => ImageAt(Last) = Instant(Last)
 Durable == Last > 0 => \A s \in Sector : ImageAt(Last)[s] >= promised[s]
-Fresh == \A s \in Touched(seen) : seen[s] >= owed[s]
+Fresh == \A s \in Touched(seen) : seen[s] >= required[s]
 Atomic == seen # NoChanges => \E n \in 1..Last : seen = Only(Touched(seen), Instant(n))
 
 THEOREM EachCloneStartsAsItsSnapshot == Spec => []StartsAsOrigin

@@ -7,10 +7,10 @@ from typing import Final
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import CONTAINER_NEMESES, MACHINE_NEMESES
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.report import RunReport
-from tracegen.runner.run import carry_out
+from tracegen.runner.run import execute
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 
 BACKENDS: Final = ("process", "docker", "sim")
@@ -53,7 +53,7 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         faults.append("the Iceberg catalog")  # the image has no extras
     simulated = {
         "small limits": scenario.cluster.limits == "small",
-        "a rotten log": any(fault.table == "log" for fault in scenario.faults),
+        "a corrupt log": any(fault.table == "log" for fault in scenario.faults),
         "mid_step": any(fault.when == "mid_step" for fault in scenario.faults),
         "a later code": scenario.cluster.later_code != "same",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
@@ -62,11 +62,11 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 
 
-async def carry_out_on(
+async def execute_on(
     backend: str,
     scenario: Scenario,
     seed: int,
-    places: RunPlaces,
+    run_paths: RunPaths,
     *,
     mutants: Sequence[str] = (),
     keep: bool = False,
@@ -78,21 +78,21 @@ async def carry_out_on(
         from tracegen.systems.amberio.sim.session import simulate  # loads the server's code, which only this needs
 
         simulation = asyncio.create_task(
-            asyncio.to_thread(simulate, scenario, seed, places, mutants=mutants, notify=notify)
+            asyncio.to_thread(simulate, scenario, seed, run_paths, mutants=mutants, notify=notify)
         )
         try:
             return await asyncio.shield(simulation)
         except asyncio.CancelledError:
-            await asyncio.wait([simulation])  # threads cannot be interrupted, and this one writes to `places`
+            await asyncio.wait([simulation])  # threads cannot be interrupted, and this one writes to `run_paths`
             raise
-    cluster = _cluster(backend, scenario, places, mutants, keep, notify)
-    return await carry_out(scenario, seed, cluster, places, backend=backend, mutants=mutants, notify=notify)
+    cluster = _cluster(backend, scenario, run_paths, mutants, keep, notify)
+    return await execute(scenario, seed, cluster, run_paths, backend=backend, mutants=mutants, notify=notify)
 
 
 def _cluster(
     backend: str,
     scenario: Scenario,
-    places: RunPlaces,
+    run_paths: RunPaths,
     mutants: Sequence[str],
     keep: bool,
     notify: Callable[[str], None],
@@ -100,12 +100,18 @@ def _cluster(
     nemeses = {fault.nemesis for fault in scenario.faults}
     if backend == "process":
         return ProcessCluster(
-            places, scenario.cluster, archive=scenario.archive, nemeses=nemeses, mutants=mutants, keep=keep
+            run_paths, scenario.cluster, archive=scenario.archive, nemeses=nemeses, mutants=mutants, keep=keep
         )
     from tracegen.systems.amberio.docker_cluster import (
         DockerCluster,  # needs Docker's SDK, which the other backends do not
     )
 
     return DockerCluster(
-        places, scenario.cluster, archive=scenario.archive, nemeses=nemeses, mutants=mutants, keep=keep, notify=notify
+        run_paths,
+        scenario.cluster,
+        archive=scenario.archive,
+        nemeses=nemeses,
+        mutants=mutants,
+        keep=keep,
+        notify=notify,
     )

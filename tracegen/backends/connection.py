@@ -10,7 +10,7 @@ from typing import cast
 
 import httptools
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 
 
@@ -19,7 +19,7 @@ class _Wire(asyncio.Protocol):
 
     def __init__(self, host: str) -> None:
         self.transport: asyncio.Transport | None = None
-        self.waiting: asyncio.Future[Answer] | None = None
+        self.waiting: asyncio.Future[Response] | None = None
         self._host = host
         self._parser = httptools.HttpResponseParser(self)
         self._headers: dict[bytes, bytes] = {}
@@ -51,7 +51,7 @@ class _Wire(asyncio.Protocol):
     def on_message_complete(self) -> None:
         status = self._parser.get_status_code()
         if self.waiting is not None and not self.waiting.done():
-            self.waiting.set_result(Answer(status, self._headers, b"".join(self._body)))
+            self.waiting.set_result(Response(status, self._headers, b"".join(self._body)))
         if not self._parser.should_keep_alive():
             self.close()
 
@@ -77,7 +77,7 @@ class HttpConnection:
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Answer:
+    ) -> Response:
         sent = False
         try:
             async with asyncio.timeout(deadline_s):

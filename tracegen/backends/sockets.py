@@ -13,7 +13,7 @@ _NLM_F_REQUEST: Final = 1
 _ANY: Final = 0xFFFFFFFF
 _HEADER: Final = struct.Struct("=IHHII")
 _INODE_OFFSET: Final = _HEADER.size + 68
-_ANSWER_BYTES: Final = 4096
+_RESPONSE_BYTES: Final = 4096
 
 
 def socket_inode(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
@@ -25,7 +25,7 @@ def socket_inode(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
     )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, 0, 0) + request)
-        answer = kernel.recv(_ANSWER_BYTES)
+        answer = kernel.recv(_RESPONSE_BYTES)
     if _HEADER.unpack_from(answer)[1] != _SOCK_DIAG_BY_FAMILY:
         return None
     return int(struct.unpack_from("=I", answer, _INODE_OFFSET)[0]) or None

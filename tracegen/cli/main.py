@@ -13,15 +13,15 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from checker.history.amberio.operations import read_operations
+from checker.operations import read_operations
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
-from tracegen.backends.choice import carry_out_on, check_backend
+from tracegen.backends.choice import check_backend, execute_on
 from tracegen.backends.docker.command import clean_command
 from tracegen.cli.exit_codes import EXIT_CODES
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.schedule import plan
 from tracegen.faults.inject import Injection
@@ -87,11 +87,11 @@ def run(
         found = scenarios.find(scenario)
         check_backend(backend, found)
         used_seed = found.seed if seed is None else seed
-        places = _places(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
-        report = asyncio.run(_run(backend, found, used_seed, places, keep, mutant or []))
+        run_paths = _run_paths(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
+        report = asyncio.run(_run(backend, found, used_seed, run_paths, keep, mutant or []))
         _print(
-            summary.of_run(report, _injections(places), read_operations(places.root))
-            + summary.of_time(report, None, places)
+            summary.of_run(report, _injections(run_paths), read_operations(run_paths.root))
+            + summary.of_time(report, None, run_paths)
         )
         raise typer.Exit(_exit_code(report))
 
@@ -142,12 +142,12 @@ def demo(
         scenario = scenarios.find("demo")
         check_backend(backend, scenario)
         used_seed = scenario.seed if seed is None else seed
-        places = new_run(runs, f"demo-{used_seed}")
-        report, checked = asyncio.run(_demo(backend, scenario, used_seed, places, keep))
+        run_paths = new_run(runs, f"demo-{used_seed}")
+        report, checked = asyncio.run(_demo(backend, scenario, used_seed, run_paths, keep))
         _print(
-            summary.of_run(report, _injections(places), read_operations(places.root))
+            summary.of_run(report, _injections(run_paths), read_operations(run_paths.root))
             + summary.of_check(checked)
-            + summary.of_time(report, checked, places)
+            + summary.of_time(report, checked, run_paths)
         )
         raise typer.Exit(checked.exit_code)
 
@@ -255,18 +255,18 @@ for name, command in (
 
 
 async def _run(
-    backend: str, scenario: Scenario, seed: int, places: RunPlaces, keep: bool, mutants: list[str]
+    backend: str, scenario: Scenario, seed: int, run_paths: RunPaths, keep: bool, mutants: list[str]
 ) -> RunReport:
     with Progress(scenario.name) as progress:
-        return await carry_out_on(backend, scenario, seed, places, mutants=mutants, keep=keep, notify=progress.notify)
+        return await execute_on(backend, scenario, seed, run_paths, mutants=mutants, keep=keep, notify=progress.notify)
 
 
 async def _demo(
-    backend: str, scenario: Scenario, seed: int, places: RunPlaces, keep: bool
+    backend: str, scenario: Scenario, seed: int, run_paths: RunPaths, keep: bool
 ) -> tuple[RunReport, Checked]:
-    report = await _run(backend, scenario, seed, places, keep, [])
+    report = await _run(backend, scenario, seed, run_paths, keep, [])
     with Progress("demo", "TLC replays the trace through the spec"):
-        return report, await verify(places)
+        return report, await verify(run_paths)
 
 
 async def _measure(backend: str, names: list[str], seeds: tuple[int, ...], runs: Path, quiet: bool) -> list[Trial]:
@@ -384,11 +384,11 @@ def _no_stack_trace() -> Iterator[None]:
         raise typer.Exit(UNCHECKED) from None
 
 
-def _places(out: Path) -> RunPlaces:
+def _run_paths(out: Path) -> RunPaths:
     if out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise HarnessError(f"--out {out}: there is something already; name a directory that does not exist")
-    return RunPlaces(out)
+    return RunPaths(out)
 
 
-def _injections(places: RunPlaces) -> list[Injection]:
-    return [msgspec.json.decode(line, type=Injection) for line in places.faults.read_bytes().splitlines()]
+def _injections(run_paths: RunPaths) -> list[Injection]:
+    return [msgspec.json.decode(line, type=Injection) for line in run_paths.faults.read_bytes().splitlines()]

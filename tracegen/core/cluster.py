@@ -15,7 +15,7 @@ NodeState = Literal["running", "paused", "gone"]
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     """An HTTP answer. Header names are lower-case."""
 
     status: int
@@ -36,7 +36,7 @@ class Connection(Protocol):
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Answer:
+    ) -> Response:
         """Raises NotSent if the request certainly never reached the node, and Lost if it may have."""
         ...
 
@@ -104,7 +104,7 @@ class Cluster(Protocol):
         """Restore the disks of a stopped node from the last copy. Returns how many files differed."""
         ...
 
-    async def rot_rows(self, node: str, seed: str, table: str) -> int:
+    async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
         """Flip a bit in some rows of this table, in a stopped node's databases. Returns the number of bits."""
         ...
 
@@ -121,9 +121,9 @@ class Cluster(Protocol):
 
     def wire(self, source: str, target: str) -> Wire: ...
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing: ...
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing: ...
 
-    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
         """Open a connection as the first node would, send nothing, and return whether it is reset within this time."""
         ...
 

@@ -8,7 +8,7 @@ class HarnessError(Exception):
     """The run could not be carried out (exit code 2): a bad scenario, a port in use, a node that does not start."""
 
 
-class StruckAgain(HarnessError):
+class HitByAnotherFault(HarnessError):
     """Another fault ended the node while it was restarting after this one. That fault will start it again."""
 
 

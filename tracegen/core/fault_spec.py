@@ -27,20 +27,20 @@ ARCHIVE_NEMESES: Final = (
     "archive_down",
     "archive_slow",
     "archive_throttle",
-    "archive_lost_answer",
+    "archive_lost_response",
     "archive_cut",
     "archive_late",
     "archive_refuse",
 )
 """Faults between the nodes and their archive, which must be of kind s3."""
 NEMESES: Final = (
-    *("kill", "pause", "restart", "disk_lost", "disk_restored", "rotten_rows"),
+    *("kill", "pause", "restart", "disk_lost", "disk_restored", "corrupt_rows"),
     *("partition", "one_way", "flap", "delay", "drop"),
     *MACHINE_NEMESES,
     *CONTAINER_NEMESES,
     *ARCHIVE_NEMESES,
 )
-LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "rotten_rows"))
+LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "corrupt_rows"))
 """Faults that destroy a node's copies: if two of them hit different nodes, there may be no other copy."""
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 DURATION_S_MAX: Final = 3600.0
@@ -53,17 +53,17 @@ ONLY_FOR: Final = {
     "delay_ms": ("delay", "slow_disk", "archive_slow", "glitches"),
     "delay_jitter_ms": ("delay", "slow_disk", "archive_slow"),
     "period_s": ("flap", "drop", "clock_skew", "glitches"),
-    "when": ("kill", "pause", "restart", "power_cut", "disk_lost", "rotten_rows", "disk_error"),
-    "room_bytes": ("disk_full", "memory_limit"),
+    "when": ("kill", "pause", "restart", "power_cut", "disk_lost", "corrupt_rows", "disk_error"),
+    "free_bytes": ("disk_full", "memory_limit"),
     "skew_ms": ("clock_jump", "clock_skew"),
     "drop_share": ("mangle", "loss"),
     "double_share": ("mangle",),
     "overtake_share": ("mangle",),
     "alter_share": ("mangle",),
-    "share": ("archive_throttle", "archive_lost_answer", "archive_cut", "archive_late", "archive_refuse"),
+    "share": ("archive_throttle", "archive_lost_response", "archive_cut", "archive_late", "archive_refuse"),
     "late_s": ("archive_late",),
     "slows": ("slow_disk",),
-    "table": ("rotten_rows",),
+    "table": ("corrupt_rows",),
 }
 NODES_FOR: Final = {"split": 1, "bridge": 3, "ring": 4}
 """The shapes of a partition, with the least number of nodes that each needs."""
@@ -86,7 +86,7 @@ class FaultSpec:
     - `when`: with mid_write, the fault waits for a client's write to the target, and strikes while it is in progress.
       With mid_step, it waits up to a second for a drawn place in the server's code; only in the simulator.
     - `period_s` and `delay_ms`, for glitches: how often each place in the code is hit, and for how long at most.
-    - `room_bytes`: the space left on a full disk, or the memory left.
+    - `free_bytes`: the space left on a full disk, or the memory left.
     - `skew_ms`: the error of a clock, in either direction.
     - `drop_share` and the like: shares of the frames on a mangled link, or of packets.
     - `share`: the share of requests to the archive that are hit, or of keys that it refuses.
@@ -110,7 +110,7 @@ class FaultSpec:
     delay_jitter_ms: float = 20.0
     period_s: float = 0.4
     when: str = "at_once"
-    room_bytes: int = 20_000
+    free_bytes: int = 20_000
     skew_ms: float = 60_000.0
     drop_share: float = 0.05
     double_share: float = 0.1
@@ -150,7 +150,7 @@ def read_fault(reader: TableReader, nodes: Sequence[str], archive: ArchiveShape,
         delay_jitter_ms=reader.number("delay_jitter_ms", 20.0, 0.0, 10_000),
         period_s=reader.number("period_s", 0.4, 0.05, 60.0),
         when=reader.choice("when", "at_once", ("at_once", "mid_write", "mid_step")),
-        room_bytes=reader.integer("room_bytes", 20_000, 0, 2**40),
+        free_bytes=reader.integer("free_bytes", 20_000, 0, 2**40),
         skew_ms=reader.number("skew_ms", 60_000.0, -SKEW_MS_MAX, SKEW_MS_MAX),
         drop_share=reader.number("drop_share", 0.05, 0.0, 1.0),
         double_share=reader.number("double_share", 0.1, 0.0, 1.0),
@@ -169,9 +169,9 @@ def read_fault(reader: TableReader, nodes: Sequence[str], archive: ArchiveShape,
         reader.fault("target", "is 'all'", f"only {', '.join(FOR_ALL)} can hit all; name a node or use random")
     if spec.drop_share + spec.double_share + spec.overtake_share + spec.alter_share > 1:
         reader.fault("drop_share", "is too much", "the shares of the frames of a mangled link add up to 1 at most")
-    if nemesis == "archive_late" and spec.late_s >= archive.request_life_s:
-        life_s = archive.request_life_s
-        remedy = f"archive.request_life_s is {life_s:g}, and the archive refuses what is older: use less"
+    if nemesis == "archive_late" and spec.late_s >= archive.request_lifetime_s:
+        lifetime_s = archive.request_lifetime_s
+        remedy = f"archive.request_lifetime_s is {lifetime_s:g}, and the archive refuses what is older: use less"
         reader.fault("late_s", f"is {spec.late_s:g}", remedy)
     if spec.times > 1 and spec.every_s < spec.for_s + 2 * spec.jitter_s:
         reader.fault("every_s", f"is {spec.every_s:g}", "injections would overlap: use for_s + 2 jitter_s or more")

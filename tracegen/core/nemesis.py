@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from tracegen.core.cluster import Cluster, Crossing
-from tracegen.core.errors import StruckAgain
+from tracegen.core.errors import HitByAnotherFault
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.schedule import Link
 from tracegen.core.timetable import POLL_S
 
-PATIENCE_S: Final = 0.3  # the time-out for a request over a stalled link
+TIMEOUT_S: Final = 0.3  # the time-out for a request over a stalled link
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,7 @@ class Seen:
 
 
 @dataclass(frozen=True)
-class Scene:
+class FaultContext:
     """One injection: the nodes and links that it hits, how, and until when, in seconds on the event loop's clock.
 
     It goes on after `end_s` for as long as `is_extended` says so.
@@ -47,21 +47,21 @@ class Scene:
 class Nemesis(Protocol):
     """One kind of fault. `heal` is called even if `strike` or `hold` has failed half-way."""
 
-    async def strike(self, scene: Scene) -> None: ...
+    async def strike(self, context: FaultContext) -> None: ...
 
-    async def hold(self, scene: Scene) -> Seen:
-        """Check with a probe that the fault takes effect, and let it last until `scene.end_s`.
+    async def hold(self, context: FaultContext) -> Seen:
+        """Check with a probe that the fault takes effect, and let it last until `context.end_s`.
 
         To extend the fault, it is called again with a later end, except for those in `inject.ONE_SHOT`.
         """
         ...
 
-    async def heal(self, scene: Scene) -> None: ...
+    async def heal(self, context: FaultContext) -> None: ...
 
 
-async def try_all(scene: Scene, links: Sequence[Link], patience_s: float = PATIENCE_S) -> list[Crossing]:
+async def try_all(context: FaultContext, links: Sequence[Link], timeout_s: float = TIMEOUT_S) -> list[Crossing]:
     """Probe these links concurrently. Returns the results in their order."""
-    return await asyncio.gather(*(scene.cluster.try_link(*link, patience_s) for link in links))
+    return await asyncio.gather(*(context.cluster.try_link(*link, timeout_s) for link in links))
 
 
 def probe_results(links: Sequence[Link], crossings: Sequence[Crossing]) -> str:
@@ -72,18 +72,18 @@ def probe_results(links: Sequence[Link], crossings: Sequence[Crossing]) -> str:
     )
 
 
-def open_all(scene: Scene) -> None:
-    for link in scene.links:
-        scene.cluster.wire(*link).open()
+def open_all(context: FaultContext) -> None:
+    for link in context.links:
+        context.cluster.wire(*link).open()
 
 
-async def start_gone(scene: Scene) -> None:
+async def start_gone(context: FaultContext) -> None:
     """Start the scene's stopped nodes concurrently: one may need another to find out whether it lost its disk.
 
     Raises HarnessError if a node does not start.
     """
-    gone = [node for node in scene.nodes if scene.cluster.state(node) == "gone"]
-    await all_started(scene.cluster.start_node(node) for node in gone)
+    gone = [node for node in context.nodes if context.cluster.state(node) == "gone"]
+    await all_started(context.cluster.start_node(node) for node in gone)
 
 
 async def all_started(starts: Iterable[Awaitable[None]]) -> None:
@@ -92,5 +92,5 @@ async def all_started(starts: Iterable[Awaitable[None]]) -> None:
     Raises HarnessError if a node does not start.
     """
     for end in await asyncio.gather(*starts, return_exceptions=True):
-        if isinstance(end, BaseException) and not isinstance(end, StruckAgain):
+        if isinstance(end, BaseException) and not isinstance(end, HitByAnotherFault):
             raise end

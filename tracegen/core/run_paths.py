@@ -13,7 +13,7 @@ IN_MEMORY: Final = Path("/dev/shm") if Path("/dev/shm").is_dir() else None
 
 
 @dataclass(frozen=True)
-class RunPlaces:
+class RunPaths:
     """The files of one run."""
 
     root: Path
@@ -92,10 +92,10 @@ class RunPlaces:
             (self.root / directory).mkdir(parents=True, exist_ok=True)
 
 
-def new_run(runs: Path, name: str) -> RunPlaces:
+def new_run(runs: Path, name: str) -> RunPaths:
     """A new run directory: `name`, or `name` with the first free number."""
     candidates = (runs / (name if number == 1 else f"{name}-{number}") for number in itertools.count(1))
-    return RunPlaces(next(candidate for candidate in candidates if not candidate.exists()))
+    return RunPaths(next(candidate for candidate in candidates if not candidate.exists()))
 
 
 def last_lines(log: Path) -> str:

@@ -56,7 +56,7 @@ class ClusterShape:
       The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
     - `changes`: how the membership changes (`systems/amberio/drills/operators.py`); the last `spares` of the nodes
       are no members at first.
-    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`tracegen/systems/amberio/codes.py`). A node that restarts takes
+    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
       With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
@@ -126,7 +126,7 @@ class Workload:
     the largest number of parts in a multipart upload. `repeat_share` of the puts send bytes that were written before,
     to any key.
 
-    `patience_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
+    `wait_max_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
     (`tracegen/systems/amberio/unnoticed.py`). 0: no such check.
 
     `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
@@ -146,7 +146,7 @@ class Workload:
     roam: float = 0.2
     deadline_s: float = 0.7
     retries: int = 2
-    patience_s: float = 0.0
+    wait_max_s: float = 0.0
     settings_every_s: float = 0.0
     mix: Mapping[str, float] = field(default_factory=lambda: {"put": 40.0, "get": 50.0, "delete": 4.0, "list": 1.0})
     parts_max: int = 1
@@ -314,7 +314,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
     return shape
 
 
-OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "patience_s", "settings_every_s")
+OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "wait_max_s", "settings_every_s")
 """The fields of a workload that count beside listed operations."""
 _BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 
@@ -345,7 +345,7 @@ def _workload(reader: TableReader, *, is_listed: bool) -> Workload:
         roam=reader.number("roam", usual.roam, 0, 1),
         deadline_s=reader.number("deadline_s", usual.deadline_s, 0.05, 60),
         retries=reader.integer("retries", usual.retries, 0, 10),
-        patience_s=reader.number("patience_s", usual.patience_s, 0, 60),
+        wait_max_s=reader.number("wait_max_s", usual.wait_max_s, 0, 60),
         settings_every_s=reader.number("settings_every_s", usual.settings_every_s, 0, 60),
         mix=reader.weights("mix", operations.KINDS_OF[api], usual.mix),
         parts_max=reader.integer("parts_max", usual.parts_max, 1, operations.PARTS_MAX),

@@ -1,6 +1,7 @@
 """The interface that a plug-in implements: how a system's nodes start, how a client uses them, and what may break.
 
-A plug-in is ordinary blocking code. The harness calls it from threads, so any driver will do. See docs/verify/systems.md.
+A plug-in is ordinary blocking code. The harness calls it from threads, so any driver will do. See
+docs/verify/systems.md.
 """
 
 import signal
@@ -65,7 +66,7 @@ class Node:
 
 @dataclass(frozen=True)
 class Call:
-    """An operation for a client to carry out. docs/verify/histories.md lists the argument and result of each function."""
+    """A client operation. docs/verify/histories.md lists the argument and result of each function."""
 
     function: str
     key: str = ""

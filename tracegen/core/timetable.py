@@ -98,7 +98,7 @@ class ElasticTimetable(Timetable):
         is_alone = len(over) == len(before)
         # Backends bound a repair. But it may need the end of a fault that in turn waits for this one to begin.
         await _until(lambda: over.isdisjoint(self._unrepaired), None if is_alone else WAIT_S_MAX)
-        if is_alone and fault.spec.nemesis == "rotten_rows":  # it needs rows, and has only one try
+        if is_alone and fault.spec.nemesis == "corrupt_rows":  # it needs rows, and has only one try
             await _until(self._has_enough_load, WAIT_S_MAX)
         if is_alone and over:
             # shared, or the first of two simultaneous faults would keep the second waiting

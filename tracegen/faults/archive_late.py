@@ -3,21 +3,21 @@
 They may arrive after the fault is over, too.
 """
 
-from tracegen.core.nemesis import Scene, Seen
+from tracegen.core.nemesis import FaultContext, Seen
 from tracegen.faults.archive import watch, ways
 
 
 class ArchiveLate:
     """See `face.Nemesis`. It takes effect if it hits requests of the nodes."""
 
-    async def strike(self, scene: Scene) -> None:
-        for way in ways(scene):
-            way.faults.late = scene.spec.share
-            way.faults.late_s = scene.spec.late_s
+    async def strike(self, context: FaultContext) -> None:
+        for way in ways(context):
+            way.faults.late = context.spec.share
+            way.faults.late_s = context.spec.late_s
 
-    async def hold(self, scene: Scene) -> Seen:
-        return await watch(scene, "late")
+    async def hold(self, context: FaultContext) -> Seen:
+        return await watch(context, "late")
 
-    async def heal(self, scene: Scene) -> None:
-        for way in ways(scene):
+    async def heal(self, context: FaultContext) -> None:
+        for way in ways(context):
             way.faults.late = 0.0

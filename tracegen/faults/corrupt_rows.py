@@ -5,24 +5,26 @@ replicas. If instead the events have rotted that its trace may still lack, the t
 the disk as lost, and takes over what the others have.
 """
 
-from tracegen.core.nemesis import Scene, Seen, start_gone
+from tracegen.core.nemesis import FaultContext, Seen, start_gone
 
 
-class RottenRows:
+class CorruptRows:
     """See `face.Nemesis`."""
 
     def __init__(self) -> None:
-        self._rotten: dict[str, int] = {}
+        self._corrupt: dict[str, int] = {}
 
-    async def strike(self, scene: Scene) -> None:
-        for node in scene.nodes:
-            await scene.cluster.kill(node)
-            self._rotten[node] = await scene.cluster.rot_rows(node, f"{scene.seed}/{node}", scene.spec.table)
+    async def strike(self, context: FaultContext) -> None:
+        for node in context.nodes:
+            await context.cluster.kill(node)
+            self._corrupt[node] = await context.cluster.corrupt_table_rows(
+                node, f"{context.seed}/{node}", context.spec.table
+            )
 
-    async def hold(self, scene: Scene) -> Seen:
-        await scene.wait_out()
-        rotten = ", ".join(f"{node} {count}" for node, count in self._rotten.items())
-        return Seen(all(self._rotten.values()), f"bits that flipped in {scene.spec.table}: {rotten}")
+    async def hold(self, context: FaultContext) -> Seen:
+        await context.wait_out()
+        corrupt = ", ".join(f"{node} {count}" for node, count in self._corrupt.items())
+        return Seen(all(self._corrupt.values()), f"bits that flipped in {context.spec.table}: {corrupt}")
 
-    async def heal(self, scene: Scene) -> None:
-        await start_gone(scene)
+    async def heal(self, context: FaultContext) -> None:
+        await start_gone(context)

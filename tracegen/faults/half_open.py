@@ -3,7 +3,7 @@
 After the fault, the next data on such a connection is answered with a reset, as from a machine that does not know it.
 """
 
-from tracegen.core.nemesis import Scene, Seen, open_all
+from tracegen.core.nemesis import FaultContext, Seen, open_all
 from tracegen.faults.powers import simulated
 
 
@@ -13,15 +13,15 @@ class HalfOpen:
     def __init__(self) -> None:
         self._halved = 0
 
-    async def strike(self, scene: Scene) -> None:
-        self._halved = sum(simulated(scene).frames(*link).halve() for link in scene.links)
+    async def strike(self, context: FaultContext) -> None:
+        self._halved = sum(simulated(context).frames(*link).halve() for link in context.links)
 
-    async def hold(self, scene: Scene) -> Seen:
-        ways = [simulated(scene).frames(*link) for link in scene.links]
+    async def hold(self, context: FaultContext) -> Seen:
+        ways = [simulated(context).frames(*link) for link in context.links]
         before = sum(way.vanished_bytes for way in ways)
-        await scene.wait_out()
+        await context.wait_out()
         vanished = sum(way.vanished_bytes for way in ways) - before
         return Seen(vanished > 0, f"{self._halved} connections half open, {vanished} bytes sent and lost")
 
-    async def heal(self, scene: Scene) -> None:
-        open_all(scene)
+    async def heal(self, context: FaultContext) -> None:
+        open_all(context)

@@ -12,13 +12,13 @@ import msgspec
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Recorder
-from tracegen.core.nemesis import Nemesis, Scene, Seen
+from tracegen.core.nemesis import FaultContext, Nemesis, Seen
 from tracegen.core.schedule import Link, PlannedFault, links
 from tracegen.core.timetable import FIXED, Timetable
 from tracegen.faults.archive_cut import ArchiveCut
 from tracegen.faults.archive_down import ArchiveDown
 from tracegen.faults.archive_late import ArchiveLate
-from tracegen.faults.archive_lost_response import ArchiveLostAnswer
+from tracegen.faults.archive_lost_response import ArchiveLostResponse
 from tracegen.faults.archive_refuse import ArchiveRefuse
 from tracegen.faults.archive_slow import ArchiveSlow
 from tracegen.faults.archive_throttle import ArchiveThrottle
@@ -26,7 +26,7 @@ from tracegen.faults.bad_sectors import BadSectors
 from tracegen.faults.bit_rot import BitRot
 from tracegen.faults.clock_jump import ClockJump
 from tracegen.faults.clock_skew import ClockSkew
-from tracegen.faults.corrupt_rows import RottenRows
+from tracegen.faults.corrupt_rows import CorruptRows
 from tracegen.faults.delay import Delay
 from tracegen.faults.disk_error import DiskError
 from tracegen.faults.disk_full import DiskFull
@@ -60,7 +60,7 @@ NEMESES: Final[dict[str, Callable[[], Nemesis]]] = {
     "power_cut": PowerCut,
     "disk_lost": DiskLost,
     "disk_restored": DiskRestored,
-    "rotten_rows": RottenRows,
+    "corrupt_rows": CorruptRows,
     "disk_full": DiskFull,
     "disk_error": DiskError,
     "slow_disk": SlowDisk,
@@ -76,16 +76,16 @@ NEMESES: Final[dict[str, Callable[[], Nemesis]]] = {
     "archive_down": ArchiveDown,
     "archive_slow": ArchiveSlow,
     "archive_throttle": ArchiveThrottle,
-    "archive_lost_answer": ArchiveLostAnswer,
+    "archive_lost_response": ArchiveLostResponse,
     "archive_cut": ArchiveCut,
     "archive_late": ArchiveLate,
     "archive_refuse": ArchiveRefuse,
 }
-ONE_SHOT: Final = frozenset(("kill", "restart", "power_cut", "disk_lost", "disk_restored", "rotten_rows"))
+ONE_SHOT: Final = frozenset(("kill", "restart", "power_cut", "disk_lost", "disk_restored", "corrupt_rows"))
 """The nemeses that act once: if that had no effect, it does not help to wait."""
-MID_WRITE_PATIENCE_S: Final = 2.0
+MID_WRITE_TIMEOUT_S: Final = 2.0
 MID_WRITE_S: Final = (0.001, 0.012)  # from the client's first byte to the middle of the write
-MID_STEP_PATIENCE_S: Final = 1.0
+MID_STEP_TIMEOUT_S: Final = 1.0
 MID_STEP_PERIOD_S: Final = 10.0  # with dozens of wait points in use, one is drawn well within that patience
 
 
@@ -128,7 +128,7 @@ async def inject(
             hit = (await find_coordinator(),)
             broken_links = links(fault.spec, hit, cluster.nodes)
         if fault.spec.when == "mid_write":
-            note = await _await_write(hit[0], recorder, fault.seed, timetable.timeout_s(MID_WRITE_PATIENCE_S))
+            note = await _await_write(hit[0], recorder, fault.seed, timetable.timeout_s(MID_WRITE_TIMEOUT_S))
         elif fault.spec.when == "mid_step":
             await _await_step(cast(SimulatedCluster, cluster), fault.seed)
     except HarnessError as error:
@@ -136,28 +136,28 @@ async def inject(
         timetable.repaired(fault)
         now_us = recorder.clock.now_us()
         return _injection(fault, hit, broken_links, now_us, now_us, Seen(False, str(error))), None
-    scene = Scene(cluster, fault.spec, hit, broken_links, loop.time() + fault.spec.for_s, fault.seed)
+    context = FaultContext(cluster, fault.spec, hit, broken_links, loop.time() + fault.spec.for_s, fault.seed)
     nemesis = _Timed(fault, timetable)
     notify(f"{fault.spec.nemesis} {', '.join(hit)}")
     start_us = recorder.clock.now_us()
-    seen, error_text = await carry_out(nemesis, scene)
+    seen, error_text = await execute(nemesis, context)
     problem = None if error_text is None else f"{fault.name} could not be healed: {error_text}"
     seen = Seen(seen.bit, seen.text + note)
     injection = _injection(fault, hit, broken_links, start_us, recorder.clock.now_us(), seen)
     return injection if timetable is FIXED else msgspec.structs.replace(injection, held_s=nemesis.held_s), problem
 
 
-async def carry_out(nemesis: Nemesis, scene: Scene) -> tuple[Seen, str | None]:
+async def execute(nemesis: Nemesis, context: FaultContext) -> tuple[Seen, str | None]:
     """Strike, hold and heal. Returns what the probe saw, and the error if healing failed."""
     problem: str | None = None
     try:
-        await nemesis.strike(scene)
-        seen = await nemesis.hold(scene)
+        await nemesis.strike(context)
+        seen = await nemesis.hold(context)
     except HarnessError as error:
         seen = Seen(False, str(error))
     finally:
         try:
-            await nemesis.heal(scene)
+            await nemesis.heal(context)
         except HarnessError as error:
             problem = str(error)
     return seen, problem
@@ -174,25 +174,25 @@ class _Timed:
         self._start_s = self._clock()
         self.held_s = 0.0
 
-    async def strike(self, scene: Scene) -> None:
-        await self._nemesis.strike(scene)
+    async def strike(self, context: FaultContext) -> None:
+        await self._nemesis.strike(context)
         self._timetable.begun(self._fault)
 
-    async def hold(self, scene: Scene) -> Seen:
+    async def hold(self, context: FaultContext) -> Seen:
         fault, timetable = self._fault, self._timetable
-        scene = replace(scene, is_extended=lambda: timetable.is_extended(fault))
-        seen = await self._nemesis.hold(scene)
+        context = replace(context, is_extended=lambda: timetable.is_extended(fault))
+        seen = await self._nemesis.hold(context)
         while fault.spec.nemesis not in ONE_SHOT and timetable.is_extended(fault, has_effect=seen.bit):
             more_s = min(fault.spec.for_s, fault.spec.period_s) if seen.bit else fault.spec.for_s
-            again = await self._nemesis.hold(replace(scene, end_s=self._clock() + more_s))
+            again = await self._nemesis.hold(replace(context, end_s=self._clock() + more_s))
             seen = seen if seen.bit else again
         return seen
 
-    async def heal(self, scene: Scene) -> None:
+    async def heal(self, context: FaultContext) -> None:
         self.held_s = round(self._clock() - self._start_s, 3)
         self._timetable.ended(self._fault)
         try:
-            await self._nemesis.heal(scene)
+            await self._nemesis.heal(context)
         finally:
             self._timetable.repaired(self._fault)
 
@@ -213,7 +213,7 @@ async def _await_write(node: str, recorder: Recorder, seed: str, timeout_s: floa
 async def _await_step(cluster: SimulatedCluster, seed: str) -> None:
     """Wait until some node is at a drawn place in its code: the target is then that node, or one that it may call."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(MID_STEP_PATIENCE_S):
+        async with asyncio.timeout(MID_STEP_TIMEOUT_S):
             await cluster.glitching.wait_point(cluster.nodes, MID_STEP_PERIOD_S, f"{seed}/mid_step")
 
 

@@ -2,7 +2,7 @@
 
 import signal
 
-from tracegen.core.nemesis import Scene, Seen, start_gone
+from tracegen.core.nemesis import FaultContext, Seen, start_gone
 
 
 class Kill:
@@ -11,15 +11,15 @@ class Kill:
     def __init__(self) -> None:
         self._codes: dict[str, int] = {}
 
-    async def strike(self, scene: Scene) -> None:
-        for node in scene.nodes:
-            self._codes[node] = await scene.cluster.kill(node)
+    async def strike(self, context: FaultContext) -> None:
+        for node in context.nodes:
+            self._codes[node] = await context.cluster.kill(node)
 
-    async def hold(self, scene: Scene) -> Seen:
-        await scene.wait_out()
-        states = {node: scene.cluster.state(node) for node in scene.nodes}
-        bit = all(states[node] == "gone" and self._codes[node] == -signal.SIGKILL for node in scene.nodes)
-        return Seen(bit, ", ".join(f"{node} exit code {self._codes[node]}, {states[node]}" for node in scene.nodes))
+    async def hold(self, context: FaultContext) -> Seen:
+        await context.wait_out()
+        states = {node: context.cluster.state(node) for node in context.nodes}
+        bit = all(states[node] == "gone" and self._codes[node] == -signal.SIGKILL for node in context.nodes)
+        return Seen(bit, ", ".join(f"{node} exit code {self._codes[node]}, {states[node]}" for node in context.nodes))
 
-    async def heal(self, scene: Scene) -> None:
-        await start_gone(scene)
+    async def heal(self, context: FaultContext) -> None:
+        await start_gone(context)

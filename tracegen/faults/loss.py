@@ -1,21 +1,21 @@
 """Lossy links: some packets are dropped, and TCP must retransmit them. It takes effect if packets were dropped."""
 
-from tracegen.core.nemesis import Scene, Seen, open_all
+from tracegen.core.nemesis import FaultContext, Seen, open_all
 from tracegen.faults.powers import with_lossy_links
 
 
 class Loss:
     """See `face.Nemesis`."""
 
-    async def strike(self, scene: Scene) -> None:
-        for link in scene.links:
-            with_lossy_links(scene).lose(*link, scene.spec.drop_share)
+    async def strike(self, context: FaultContext) -> None:
+        for link in context.links:
+            with_lossy_links(context).lose(*link, context.spec.drop_share)
 
-    async def hold(self, scene: Scene) -> Seen:
-        await scene.wait_out()
-        lost = {link: with_lossy_links(scene).lost_packets(*link) for link in scene.links}
+    async def hold(self, context: FaultContext) -> Seen:
+        await context.wait_out()
+        lost = {link: with_lossy_links(context).lost_packets(*link) for link in context.links}
         details = (f"{source}>{target} lost {count} packets" for (source, target), count in lost.items())
         return Seen(bool(lost) and all(lost.values()), ", ".join(details))
 
-    async def heal(self, scene: Scene) -> None:
-        open_all(scene)
+    async def heal(self, context: FaultContext) -> None:
+        open_all(context)

@@ -3,25 +3,25 @@
 Some frames are altered, too, as by an attacker on the network: this must end the connection, and have no other effect.
 """
 
-from tracegen.core.nemesis import Scene, Seen, open_all
+from tracegen.core.nemesis import FaultContext, Seen, open_all
 from tracegen.faults.powers import simulated
 
 
 class Mangle:
     """See `face.Nemesis`. It takes effect if frames were mangled."""
 
-    async def strike(self, scene: Scene) -> None:
-        spec = scene.spec
-        for link in scene.links:
+    async def strike(self, context: FaultContext) -> None:
+        spec = context.spec
+        for link in context.links:
             shares = (spec.drop_share, spec.double_share, spec.overtake_share, spec.alter_share)
-            simulated(scene).frames(*link).mangle(*shares)
+            simulated(context).frames(*link).mangle(*shares)
 
-    async def hold(self, scene: Scene) -> Seen:
-        ways = [simulated(scene).frames(*link) for link in scene.links]
+    async def hold(self, context: FaultContext) -> Seen:
+        ways = [simulated(context).frames(*link) for link in context.links]
         before = sum(way.mangled_frames for way in ways)
-        await scene.wait_out()
+        await context.wait_out()
         mangled = sum(way.mangled_frames for way in ways) - before
         return Seen(mangled > 0, f"{mangled} frames mangled on {len(ways)} links")
 
-    async def heal(self, scene: Scene) -> None:
-        open_all(scene)
+    async def heal(self, context: FaultContext) -> None:
+        open_all(context)

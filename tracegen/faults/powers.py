@@ -9,13 +9,13 @@ from typing import Final, Protocol, cast
 
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
-from tracegen.core.nemesis import Scene
+from tracegen.core.nemesis import FaultContext
 
 
 class FillableDisk(Protocol):
     """A node's disk that can be filled up."""
 
-    def leave_room(self, room_bytes: int | None) -> None:
+    def leave_free_space(self, free_bytes: int | None) -> None:
         """Leave this much free space; None restores all of it."""
 
     def refused(self) -> int:
@@ -50,7 +50,7 @@ class Disk(FillableDisk, SlowableDisk, Protocol):
         """Flip a bit in a part. Returns its digest, or None if there is no part."""
         ...
 
-    def is_rotten(self, digest: str) -> bool:
+    def is_corrupt(self, digest: str) -> bool:
         """Does the content of this part no longer match its name?"""
         ...
 
@@ -126,7 +126,7 @@ class WithBadSectors(Cluster, Protocol):
 class WithMemory(Cluster, Protocol):
     """A cluster whose nodes' memory can be limited."""
 
-    async def limit_memory(self, node: str, room_bytes: int) -> None:
+    async def limit_memory(self, node: str, free_bytes: int) -> None:
         """Limit the node to this much more than it uses now."""
 
     async def memory_refusals(self, node: str) -> int:
@@ -167,47 +167,47 @@ class SimulatedCluster(WithClocks, WithPower, WithBadSectors, Protocol):
 _NEEDED: Final = "{}: this cluster cannot suffer that; use another --backend"
 
 
-def simulated(scene: Scene) -> SimulatedCluster:
+def simulated(context: FaultContext) -> SimulatedCluster:
     """The scene's cluster, which must be simulated. Raises HarnessError otherwise."""
-    return cast(SimulatedCluster, _able(scene, "frames"))
+    return cast(SimulatedCluster, _able(context, "frames"))
 
 
-def with_fillable_disks(scene: Scene) -> WithFillableDisks:
+def with_fillable_disks(context: FaultContext) -> WithFillableDisks:
     """The scene's cluster, if its disks can be filled up. Raises HarnessError otherwise."""
-    return cast(WithFillableDisks, _able(scene, "disk"))
+    return cast(WithFillableDisks, _able(context, "disk"))
 
 
-def with_slow_disks(scene: Scene) -> WithSlowDisks:
+def with_slow_disks(context: FaultContext) -> WithSlowDisks:
     """The scene's cluster, if its disks can be slowed down. Raises HarnessError otherwise."""
-    return cast(WithSlowDisks, _able(scene, "disk"))
+    return cast(WithSlowDisks, _able(context, "disk"))
 
 
-def with_clocks(scene: Scene) -> WithClocks:
+def with_clocks(context: FaultContext) -> WithClocks:
     """The scene's cluster, if its clocks can be set. Raises HarnessError otherwise."""
-    return cast(WithClocks, _able(scene, "set_skew_ms"))
+    return cast(WithClocks, _able(context, "set_skew_ms"))
 
 
-def with_power(scene: Scene) -> WithPower:
+def with_power(context: FaultContext) -> WithPower:
     """The scene's cluster, if its machines can lose power. Raises HarnessError otherwise."""
-    return cast(WithPower, _able(scene, "cut_power"))
+    return cast(WithPower, _able(context, "cut_power"))
 
 
-def with_bad_sectors(scene: Scene) -> WithBadSectors:
+def with_bad_sectors(context: FaultContext) -> WithBadSectors:
     """The scene's cluster, if its disks can have bad sectors. Raises HarnessError otherwise."""
-    return cast(WithBadSectors, _able(scene, "spoil_part"))
+    return cast(WithBadSectors, _able(context, "spoil_part"))
 
 
-def with_memory(scene: Scene) -> WithMemory:
+def with_memory(context: FaultContext) -> WithMemory:
     """The scene's cluster, if its memory can be limited. Raises HarnessError otherwise."""
-    return cast(WithMemory, _able(scene, "limit_memory"))
+    return cast(WithMemory, _able(context, "limit_memory"))
 
 
-def with_lossy_links(scene: Scene) -> WithLossyLinks:
+def with_lossy_links(context: FaultContext) -> WithLossyLinks:
     """The scene's cluster, if its links can lose packets. Raises HarnessError otherwise."""
-    return cast(WithLossyLinks, _able(scene, "lose"))
+    return cast(WithLossyLinks, _able(context, "lose"))
 
 
-def _able(scene: Scene, method: str) -> Cluster:
-    if not hasattr(scene.cluster, method):
-        raise HarnessError(_NEEDED.format(scene.spec.nemesis))
-    return scene.cluster
+def _able(context: FaultContext, method: str) -> Cluster:
+    if not hasattr(context.cluster, method):
+        raise HarnessError(_NEEDED.format(context.spec.nemesis))
+    return context.cluster

@@ -1,6 +1,6 @@
 """A graceful restart: on SIGTERM the node drains and stops; it is started again after a while."""
 
-from tracegen.core.nemesis import Scene, Seen, start_gone
+from tracegen.core.nemesis import FaultContext, Seen, start_gone
 
 
 class Restart:
@@ -10,15 +10,15 @@ class Restart:
         self._graceful = graceful
         self._codes: dict[str, int] = {}
 
-    async def strike(self, scene: Scene) -> None:
-        for node in scene.nodes:
-            self._codes[node] = await scene.cluster.terminate(node)
+    async def strike(self, context: FaultContext) -> None:
+        for node in context.nodes:
+            self._codes[node] = await context.cluster.terminate(node)
 
-    async def hold(self, scene: Scene) -> Seen:
-        states = {node: scene.cluster.state(node) for node in scene.nodes}
-        await scene.wait_out()
-        bit = all(states[node] == "gone" and self._codes[node] in self._graceful for node in scene.nodes)
-        return Seen(bit, ", ".join(f"{node} exit code {self._codes[node]}, {states[node]}" for node in scene.nodes))
+    async def hold(self, context: FaultContext) -> Seen:
+        states = {node: context.cluster.state(node) for node in context.nodes}
+        await context.wait_out()
+        bit = all(states[node] == "gone" and self._codes[node] in self._graceful for node in context.nodes)
+        return Seen(bit, ", ".join(f"{node} exit code {self._codes[node]}, {states[node]}" for node in context.nodes))
 
-    async def heal(self, scene: Scene) -> None:
-        await start_gone(scene)
+    async def heal(self, context: FaultContext) -> None:
+        await start_gone(context)

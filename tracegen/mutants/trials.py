@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Final, Literal
 
 from checker.progress import Notify
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.mutants import catalogue
 from tracegen.runner.checking import Checked, verify
@@ -78,15 +78,15 @@ async def honest(seeds: Sequence[int], backend: str, runs: Path, notify: Notify)
 
 
 async def _try(scenario: Scenario, seed: int, mutant: str | None, backend: str, runs: Path, notify: Notify) -> Trial:
-    places = RunPlaces(runs / (f"{Path(mutant).stem}-broken-{seed}" if mutant else f"{scenario.name}-honest-{seed}"))
-    shutil.rmtree(places.root, ignore_errors=True)
+    run_paths = RunPaths(runs / (f"{Path(mutant).stem}-broken-{seed}" if mutant else f"{scenario.name}-honest-{seed}"))
+    shutil.rmtree(run_paths.root, ignore_errors=True)
     broken = (mutant,) if mutant else ()
     try:
-        report = await carry_out_on(backend, scenario, seed, places, mutants=broken, notify=notify)
+        report = await execute_on(backend, scenario, seed, run_paths, mutants=broken, notify=notify)
         notify("checking")
-        checked = await verify(places)
+        checked = await verify(run_paths)
     except HarnessError as error:
-        return Trial(mutant, scenario.name, seed, "unchecked", "", 0, 0, 0.0, str(error), str(places.root))
+        return Trial(mutant, scenario.name, seed, "unchecked", "", 0, 0, 0.0, str(error), str(run_paths.root))
     seconds = sum(report.stages.values()) + checked.seconds
     verdict = checked.verdict
     result, why = verdict.status, verdict.problems or verdict.reasons or report.inadequate
@@ -102,7 +102,7 @@ async def _try(scenario: Scenario, seed: int, mutant: str | None, backend: str, 
         first_refused=min((refusal.position for refusal in verdict.refused), default=0),
         seconds=round(seconds, 1),
         why="; ".join(why),
-        run=str(places.root),
+        run=str(run_paths.root),
     )
 
 

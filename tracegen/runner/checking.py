@@ -11,12 +11,12 @@ import msgspec
 
 from checker.scope import Scope
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 
 ACCEPTED: Final = 0
 REFUSED: Final = 1
 UNCHECKED: Final = 2
-PATIENCE_S: Final = 900.0
+TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
 """How long the checker waits for each TLC: less than we wait for the checker, so that it can say so itself."""
 STOP_S: Final = 10.0
@@ -56,17 +56,17 @@ class Checked:
     seconds: float
 
 
-async def verify(places: RunPlaces, *options: str) -> Checked:
+async def verify(run_paths: RunPaths, *options: str) -> Checked:
     """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
     start_s = time.monotonic()
-    file = places.verdict
+    file = run_paths.verdict
     file.unlink(missing_ok=True)
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
         "checker",
         "verify",
-        str(places.root),
+        str(run_paths.root),
         "--timeout",
         str(TLC_S),
         *options,
@@ -75,10 +75,10 @@ async def verify(places: RunPlaces, *options: str) -> Checked:
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             output, errors = await process.communicate()
     except TimeoutError:
-        raise HarnessError(f"the checker has no verdict on {places.root} after {PATIENCE_S:g} s") from None
+        raise HarnessError(f"the checker has no verdict on {run_paths.root} after {TIMEOUT_S:g} s") from None
     finally:
         if process.returncode is None:
             process.send_signal(signal.SIGINT)  # it stops its JVMs
@@ -95,6 +95,6 @@ async def verify(places: RunPlaces, *options: str) -> Checked:
     except (OSError, msgspec.MsgspecError) as error:
         text += errors.decode("utf-8", "replace")
         raise HarnessError(
-            f"the checker left no verdict on {places.root} ({error}); it said:\n{text.strip()}"
+            f"the checker left no verdict on {run_paths.root} ({error}); it said:\n{text.strip()}"
         ) from None
     return Checked(verdict, exit_code, text, time.monotonic() - start_s)

@@ -1,7 +1,7 @@
 """Carries out one run: starts a cluster, loads it while faults are injected, heals it, checks it, and stops it.
 
-The result is a run directory (`tracegen/core/run_paths.py`). Its run.json states whether the run is adequate as evidence (`report.py`);
-the verdict is the checker's.
+The result is a run directory (`tracegen/core/run_paths.py`). Its run.json states whether the run is adequate as
+evidence (`report.py`); the verdict is the checker's.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from tracegen.backends.archive.shape import KEY_PREFIX
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError, importing
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.schedule import PlannedFault, plan
 from tracegen.core.timetable import FIXED, ElasticTimetable
@@ -32,7 +32,7 @@ from tracegen.faults.inject import Injection, inject
 from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, RunReport, reasons_against
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.systems.amberio.archive.audit import audit
-from tracegen.systems.amberio.archive.judge import settled_early
+from tracegen.systems.amberio.archive.judge import finalized_early
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.drills.drill import Drill
@@ -41,7 +41,7 @@ from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vai
 from tracegen.systems.amberio.operations import LISTS, Listed
 from tracegen.systems.amberio.probes import RESPONSE_S, coordinator_of, until_connected
 from tracegen.systems.amberio.unnoticed import noticed
-from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
+from tracegen.systems.amberio.workload.alive import await_responses, write_everywhere
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.client import Client, Shared
 from tracegen.systems.amberio.workload.conversation import talk
@@ -73,11 +73,11 @@ class Inspected(Protocol):
         """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
 
 
-async def carry_out(
+async def execute(
     scenario: Scenario,
     seed: int,
     cluster: Cluster,
-    places: RunPlaces,
+    run_paths: RunPaths,
     *,
     backend: str = "process",
     mutants: Sequence[str] = (),
@@ -93,35 +93,35 @@ async def carry_out(
     healed. `flush_traces` writes the nodes' buffered trace events to their files. `operators` follow the scenario's
     changes of membership, by default through the admin API.
     """
-    places.make()
+    run_paths.make()
     # the history gets its name last: the checker judges no run without one
-    unfinished = places.history.with_suffix(".part")
+    unfinished = run_paths.history.with_suffix(".part")
     recorder = Recorder(unfinished, clock or RunClock())
     run = _Run(scenario, seed, cluster, recorder, notify, backend)
     try:
         try:
             await run.start(operators or RemoteOperators(cluster, scenario.cluster, str(seed)))
             await run.load_and_break()
-            held = Held(places.traces)
+            held = Held(run_paths.traces)
             if inspected is not None:
                 await run.await_repairs(inspected, held, flush_traces)
             await run.look_at_everything(must_live=inspected is not None)
-            await run.await_convergence(places, held, flush_traces)
+            await run.await_convergence(run_paths, held, flush_traces)
         finally:
             await run.stop()
     finally:
         recorder.close()
-    run.look_for_discarded_disks(places)
+    run.look_for_discarded_disks(run_paths)
     if inspected is not None:
-        run.check_forgetting(places)
-    if places.archive_changes.is_file():
-        run.check_archive_writes(places)
-    report = run.report(places, mutants)
+        run.check_forgetting(run_paths)
+    if run_paths.archive_changes.is_file():
+        run.check_archive_writes(run_paths)
+    report = run.report(run_paths, mutants)
     encode = msgspec.json.encode
-    places.scenario.write_text(to_toml(dataclasses.replace(scenario, seed=seed)), encoding="utf-8")
-    places.faults.write_bytes(b"".join(encode(injection) + b"\n" for injection in run.injections))
-    places.run.write_bytes(msgspec.json.format(encode(report), indent=2) + b"\n")
-    unfinished.rename(places.history)
+    run_paths.scenario.write_text(to_toml(dataclasses.replace(scenario, seed=seed)), encoding="utf-8")
+    run_paths.faults.write_bytes(b"".join(encode(injection) + b"\n" for injection in run.injections))
+    run_paths.run.write_bytes(msgspec.json.format(encode(report), indent=2) + b"\n")
+    unfinished.rename(run_paths.history)
     return report
 
 
@@ -207,14 +207,14 @@ class _Run:
             self._problems += await self._drill.end()
         # only now are all operations recorded that were in progress during a fault
         self.injections = [self._with_overlap(strike.result()) for strike in strikes]
-        if patience_s := self._scenario.workload.patience_s:
-            self._problems += noticed(self._recorder.recorded(), self.injections, patience_s)
+        if wait_max_s := self._scenario.workload.wait_max_s:
+            self._problems += noticed(self._recorder.recorded(), self.injections, wait_max_s)
 
     async def await_repairs(self, inspected: Inspected, held: Held, flush_traces: Callable[[], None]) -> None:
-        """Leave the cluster to itself. The final reads would repair what they find, and hide upkeep that is broken."""
+        """Leave the cluster to itself. The final reads would repair what they find, and hide broken maintenance."""
         with self._stage("repairs"):
             self._problems += await inspected.end_drill()
-            self._problems += await await_answers(inspected.under_way)
+            self._problems += await await_responses(inspected.under_way)
             self._problems += await inspected.unrepaired()
             if self._scenario.cluster.heal_every_s:
                 self._problems += await await_convergence(held, flush_traces)
@@ -235,7 +235,7 @@ class _Run:
             if must_live:
                 self._problems += await talk(self._shared)
 
-    async def await_convergence(self, places: RunPlaces, held: Held, flush_traces: Callable[[], None]) -> None:
+    async def await_convergence(self, run_paths: RunPaths, held: Held, flush_traces: Callable[[], None]) -> None:
         if self._scenario.cluster.heal_every_s:
             with self._stage("convergence"):
                 self._notify("waiting until all replicas hold the same")
@@ -243,7 +243,7 @@ class _Run:
                 is_plain = self._scenario.workload.encryption == "off"  # or the digests of parts are unknown
                 has_files = self._scenario.cluster.engine != "memory"
                 if is_plain and has_files and not self._scenario.archive.evict_above_bytes:
-                    self._problems += held.lacking(self._recorder.recorded(), places.disks)[:ACCUSATIONS_MAX]
+                    self._problems += held.lacking(self._recorder.recorded(), run_paths.disks)[:ACCUSATIONS_MAX]
         self._problems[:0] = self._cluster.unexpected_deaths()  # the cause comes before its effects
 
     async def stop(self) -> None:
@@ -254,32 +254,34 @@ class _Run:
             self._stopped = () if problems else running
             self._problems += problems
 
-    def look_for_discarded_disks(self, places: RunPlaces) -> None:
-        self._problems += discarded(places.traces, self.injections, self._scenario.cluster.engine)
+    def look_for_discarded_disks(self, run_paths: RunPaths) -> None:
+        self._problems += discarded(run_paths.traces, self.injections, self._scenario.cluster.engine)
 
-    def check_forgetting(self, places: RunPlaces) -> None:
+    def check_forgetting(self, run_paths: RunPaths) -> None:
         if self._scenario.archive.is_there and self._scenario.cluster.tombstone_grace_s:
-            self._problems += islice(recorded_in_vain(places.traces), ACCUSATIONS_MAX)
+            self._problems += islice(recorded_in_vain(run_paths.traces), ACCUSATIONS_MAX)
         if self._clocks_are_right:
-            self._problems += forgotten_early(places.traces, self._scenario.cluster.tombstone_grace_s)[:ACCUSATIONS_MAX]
+            self._problems += forgotten_early(run_paths.traces, self._scenario.cluster.tombstone_grace_s)[
+                :ACCUSATIONS_MAX
+            ]
 
-    def check_archive_writes(self, places: RunPlaces) -> None:
+    def check_archive_writes(self, run_paths: RunPaths) -> None:
         """Compare the writes that reached the archive with the nodes' traces, which must be complete."""
         modes = {"": self._scenario.archive.mode} | {rule.prefix: rule.mode for rule in self._scenario.archive.rules}
         self._archive_keys = ArchiveKeys(KEY_PREFIX, self._scenario.key_prefix, modes)
-        self._problems += archive.check(places.root, self._archive_keys)
+        self._problems += archive.check(run_paths.root, self._archive_keys)
         if self._clocks_are_right:
-            events = archive.archive_events(places.traces)
-            self._problems += settled_early(events, self._scenario.archive.request_life_s)[:ACCUSATIONS_MAX]
+            events = archive.archive_events(run_paths.traces)
+            self._problems += finalized_early(events, self._scenario.archive.request_lifetime_s)[:ACCUSATIONS_MAX]
 
-    def report(self, places: RunPlaces, mutants: Sequence[str]) -> RunReport:
+    def report(self, run_paths: RunPaths, mutants: Sequence[str]) -> RunReport:
         recorder, scenario, nodes = self._recorder, self._scenario, self._cluster.nodes
         outcomes = {name: recorder.outcomes[name] for name in ("ok", "failed", "unknown")}
         evidence = Evidence(
             injections=tuple(self.injections),
             outcomes=outcomes,
             writes_acknowledged=recorder.writes_acknowledged,
-            traced_nodes=frozenset(file.name.split(".")[0] for file in places.traces.glob("*.ndjson")),
+            traced_nodes=frozenset(file.name.split(".")[0] for file in run_paths.traces.glob("*.ndjson")),
             nodes=nodes,
             operations_min=1 if scenario.operations else OPERATIONS_MIN,
             overlapping_min=1 if scenario.operations or self._backend == "sim" else OVERLAPPING_MIN,
@@ -291,7 +293,7 @@ class _Run:
             if not any(message in line for message in self._expected_messages())
         ]
         return RunReport(
-            id=places.root.name,
+            id=run_paths.root.name,
             scenario=scenario.name,
             says=scenario.says,
             seed=self._seed,

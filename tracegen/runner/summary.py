@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from checker.history.amberio.operations import Operation, describe_outcomes
-from tracegen.core.run_paths import RunPlaces
+from checker.operations import Operation, describe_outcomes
+from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.runner.checking import Checked
 from tracegen.runner.report import RunReport
@@ -59,17 +59,17 @@ def of_check(checked: Checked) -> list[str]:
     return lines
 
 
-def of_time(report: RunReport, checked: Checked | None, places: RunPlaces) -> list[str]:
+def of_time(report: RunReport, checked: Checked | None, run_paths: RunPaths) -> list[str]:
     """How long each stage took, and where to find the report."""
     stages = dict(report.stages)
     if checked is not None:
         stages["verify"] = checked.seconds
     times = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in stages.items())
     lines = [line("time", f"{times}; {sum(stages.values()):.1f} s in all")]
-    if checked is not None and places.html.exists():
-        lines.append(line("report", str(places.html)))
+    if checked is not None and run_paths.html.exists():
+        lines.append(line("report", str(run_paths.html)))
     else:
-        lines.append(line("run", str(places.root)))
+        lines.append(line("run", str(run_paths.root)))
     return lines
 
 

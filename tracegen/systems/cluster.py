@@ -18,7 +18,7 @@ from tracegen.backends.probing import is_reset
 from tracegen.core.cluster import Crossing, NodeState, Wire
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import all_started
-from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.run_paths import RunPaths, last_lines
 from tracegen.core.system import Node, System
 from tracegen.systems.calling import call
 from tracegen.systems.hosts import Hosts, hosts_for
@@ -32,21 +32,21 @@ POLL_S: Final = 0.1
 
 @asynccontextmanager
 async def running(
-    system: System, places: RunPlaces, faults: Collection[str], *, keep: bool = False
+    system: System, run_paths: RunPaths, faults: Collection[str], *, keep: bool = False
 ) -> AsyncIterator["SystemCluster"]:
     """Start a system, equipped for these faults; at the end, stop it and delete its data unless `keep`.
 
     The proxies between its nodes run on the caller's event loop. Raises HarnessError if it does not start.
     """
-    places = RunPlaces(places.root.absolute())
+    run_paths = RunPaths(run_paths.root.absolute())
     try:
-        places.make()
+        run_paths.make()
     except OSError as error:
-        raise HarnessError(f"cannot create {places.root}: {error.strerror}; choose another directory") from None
+        raise HarnessError(f"cannot create {run_paths.root}: {error.strerror}; choose another directory") from None
     async with AsyncExitStack() as cleanup:
-        for directory in () if keep else (places.disks, places.platters):
+        for directory in () if keep else (run_paths.disks, run_paths.platters):
             cleanup.callback(shutil.rmtree, directory, ignore_errors=True)
-        cluster = SystemCluster(system, places, await cleanup.enter_async_context(hosts_for(system)))
+        cluster = SystemCluster(system, run_paths, await cleanup.enter_async_context(hosts_for(system)))
         cleanup.push_async_callback(cluster.stop)
         await cluster.start(faults)
         yield cluster
@@ -55,14 +55,14 @@ async def running(
 class SystemCluster:
     """Made by `running`. `system.cluster[name].address` is where clients reach a node."""
 
-    def __init__(self, system: System, places: RunPlaces, hosts: Hosts) -> None:
+    def __init__(self, system: System, run_paths: RunPaths, hosts: Hosts) -> None:
         self.system = system
         self.nodes = tuple(system.running_at or system.nodes)
         """The nodes in service: neither helpers nor retired ones."""
         self.network = Network(self.members, hosts.identify)
         self.crashes: list[str] = []
         """One entry for each time that a node ended by itself, with its last log lines."""
-        self._places = places
+        self._run_paths = run_paths
         self._hosts = hosts
         self._runners: dict[str, Runner] = {}
         self._started: set[str] = set()
@@ -135,14 +135,14 @@ class SystemCluster:
     def wire(self, source: str, target: str) -> Wire:
         return self.network.wires[source, target]
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
-        return await self.network.probe(source, target, patience_s)
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+        return await self.network.probe(source, target, timeout_s)
 
-    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
-        return await is_reset(self.network.probe_address(source, target), patience_s)
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
+        return await is_reset(self.network.probe_address(source, target), timeout_s)
 
     def disk(self, node: str) -> Throttle:
-        return throttle_of(self._places.platters / node)
+        return throttle_of(self._run_paths.platters / node)
 
     async def lose_disk(self, node: str) -> int:
         if self.state(node) != "gone":
@@ -165,14 +165,16 @@ class SystemCluster:
 
     async def _provide(self, name: str, faults: Collection[str]) -> Node:
         """Give a node its addresses, directories, disk and clock."""
-        places, owner = self._places, _owner(self.system)
+        run_paths, owner = self._run_paths, _owner(self.system)
         listen = self._hosts.addresses(name)
         advertised = {port: await self.network.advertise(name, at, self._hosts.gateway) for port, at in listen.items()}
-        home = places.config(name).with_suffix("")
+        home = run_paths.config(name).with_suffix("")
         number = self.members.index(name) + 1
-        node = Node(name, number, listen, advertised, places.disks / name, home, places.log(name), places.traces)
+        node = Node(
+            name, number, listen, advertised, run_paths.disks / name, home, run_paths.log(name), run_paths.traces
+        )
         if name in self.nodes and NEED_FUSE.intersection(faults):
-            self._disks[name] = powered_disk(places, name)
+            self._disks[name] = powered_disk(run_paths, name)
             await self._disks[name].mount(owner)
         for directory in (node.data, node.home, node.traces):
             directory.mkdir(exist_ok=True)
@@ -195,7 +197,7 @@ class SystemCluster:
         code = await self._runner(node).end(number)
         self._started.discard(node)
         if has_crashed:
-            self.crashes.append(f"{node} ended by itself with exit code {code}{last_lines(self._places.log(node))}")
+            self.crashes.append(f"{node} ended by itself with exit code {code}{last_lines(self._run_paths.log(node))}")
         return code
 
     async def _until_ready(self, name: str) -> None:

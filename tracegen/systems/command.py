@@ -8,13 +8,13 @@ from typing import Annotated, Final, NoReturn
 
 import typer
 
-from checker.history import as_text
+from checker.history.reports import as_text
 from checker.progress import Progress
 from checker.resources import package_directory
 from checker.terminal import echo, echo_json
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
-from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system
@@ -123,7 +123,7 @@ def _summary(verdict: SystemVerdict) -> str:
         lines.append("note: a fault near an anomaly need not be its cause; try again with --faults none")
     if verdict.traces is not None:
         lines.append(f"traces: {verdict.traces}, {verdict.events:,} events")
-    report = RunPlaces(Path(verdict.run)).html
+    report = RunPaths(Path(verdict.run)).html
     return "\n".join([*lines, "", as_text(verdict, on_timeline(verdict.faults)), f"report: {report}"])
 
 

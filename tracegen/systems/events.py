@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node, System
 from tracegen.runner.checking import Checked, verify
 from tracegen.systems.calling import call
@@ -14,18 +14,18 @@ FOLDER: Final = "spec"
 """Below the run: the checker's view of it, with the traces only, and its verdict and report."""
 
 
-async def judge_events(system: System, places: RunPlaces) -> Checked:
+async def judge_events(system: System, run_paths: RunPaths) -> Checked:
     """Judge what the nodes have traced or logged. They must have stopped. Raises HarnessError."""
     assert system.manifest is not None
     for node in system.cluster.values():
         await call(extract_events, system, node)
-    view = RunPlaces(places.root / FOLDER)
+    view = RunPaths(run_paths.root / FOLDER)
     view.root.mkdir()
-    view.traces.symlink_to(Path("..") / places.traces.name)
-    for file in places.traces.iterdir():  # a manifest with `[log]` looks for its files here
-        (view.root / file.name).symlink_to(file.relative_to(places.root))
+    view.traces.symlink_to(Path("..") / run_paths.traces.name)
+    for file in run_paths.traces.iterdir():  # a manifest with `[log]` looks for its files here
+        (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
     manifest = str(system.folder / system.manifest)
-    described = {"id": places.root.name, "manifest": manifest, "traces_only": True}
+    described = {"id": run_paths.root.name, "manifest": manifest, "traces_only": True}
     view.run.write_bytes(msgspec.json.encode(described))
     return await verify(view, "--manifest", manifest)
 

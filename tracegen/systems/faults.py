@@ -4,7 +4,7 @@ To break a system under a load of your own:
 
     system = load("garage.toml")
     kinds = chosen_faults(system)
-    async with running(system, RunPlaces(directory), kinds) as cluster:
+    async with running(system, RunPaths(directory), kinds) as cluster:
         addresses = [system.cluster[node].address for node in cluster.nodes]
         async with Injector(cluster, kinds, seed=1).in_background() as injected:
             await my_load(addresses)
@@ -24,11 +24,11 @@ import msgspec
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.nemesis import Scene, Seen
+from tracegen.core.nemesis import FaultContext, Seen
 from tracegen.core.redaction import redacted
 from tracegen.core.schedule import links, targets
 from tracegen.core.system import System
-from tracegen.faults.inject import NEMESES, carry_out
+from tracegen.faults.inject import NEMESES, execute
 from tracegen.faults.restart import Restart
 from tracegen.systems.calling import call
 from tracegen.systems.cluster import SystemCluster
@@ -215,9 +215,9 @@ class Injector:
         broken = links(spec, hit, cluster.members if kind.shape == "split" else cluster.nodes)
         end_s = asyncio.get_running_loop().time() + spec.for_s
         # The nemeses of KINDS use only those methods of a Cluster that make sense for any system.
-        scene = Scene(cast(Cluster, cluster), spec, hit, broken, end_s, str(draw.random()))
+        context = FaultContext(cast(Cluster, cluster), spec, hit, broken, end_s, str(draw.random()))
         stopped = (0, -cluster.system.stop_signal, 128 + cluster.system.stop_signal)
-        seen, problem = await carry_out(Restart(stopped) if name == "restart" else NEMESES[kind.nemesis](), scene)
+        seen, problem = await execute(Restart(stopped) if name == "restart" else NEMESES[kind.nemesis](), context)
         if broken and not cluster.network.connections(broken):
             seen = Seen(False, "no node has used these links; nodes must connect to each other's advertised addresses")
         return hit, seen, problem
@@ -234,5 +234,5 @@ def _spec(kind: Kind, draw: random.Random, fault_s: float) -> FaultSpec:
         how="stall" if kind.nemesis == "one_way" else draw.choice(("reset", "stall")),
         direction=draw.choice(("out", "in")),
         skew_ms=draw.choice((SKEW_MS, -SKEW_MS)),
-        room_bytes=0,
+        free_bytes=0,
     )

@@ -56,13 +56,13 @@ class Network:
     def probe_address(self, source: str, target: str) -> tuple[str, int]:
         return self._probes[source, target].address
 
-    async def probe(self, source: str, target: str, patience_s: float) -> Crossing:
+    async def probe(self, source: str, target: str, timeout_s: float) -> Crossing:
         """Send a byte over a link and back."""
         clock = asyncio.get_running_loop().time
         start_s = clock()
         is_stalled = self.wires[source, target].is_stalled or self.wires[target, source].is_stalled
         try:
-            async with asyncio.timeout(patience_s if is_stalled else ECHO_S):
+            async with asyncio.timeout(timeout_s if is_stalled else ECHO_S):
                 reader, writer = await asyncio.open_connection(*self.probe_address(source, target))
                 with closing(writer):
                     writer.write(b"?")

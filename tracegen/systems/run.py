@@ -9,12 +9,13 @@ from typing import Final
 from msgspec.structs import asdict, replace
 
 from checker.errors import CannotCheck
-from checker.history import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history, write_reports
+from checker.history import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history
+from checker.history.reports import write_reports
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
 from tracegen.core.interruption import run_interruptibly
 from tracegen.core.redaction import redacted
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
@@ -70,11 +71,13 @@ class _Recorded:
     problems: list[str]
 
 
-def run_system(system: System, settings: Settings, places: RunPlaces, notify: Notify = lambda _: None) -> SystemVerdict:
+def run_system(
+    system: System, settings: Settings, run_paths: RunPaths, notify: Notify = lambda _: None
+) -> SystemVerdict:
     """Run and judge a system, and write the reports. Raises HarnessError if it cannot be started as asked."""
     workload = chosen_workload(system, settings.workload)
     model = _model(system, workload, settings.model)
-    recorded = run_interruptibly(_record(system, workload, settings, places, notify))
+    recorded = run_interruptibly(_record(system, workload, settings, run_paths, notify))
     notify(f"judging {len(recorded.history.operations):,} operations")
     verdict = SystemVerdict(
         **asdict(judge(model, recorded.history, settings.deadline_s)),
@@ -82,19 +85,19 @@ def run_system(system: System, settings: Settings, places: RunPlaces, notify: No
         options={name: redacted(str(value), system.options) for name, value in system.options.items()},
         workload=workload.name,
         seed=settings.seed,
-        run=str(places.root),
+        run=str(run_paths.root),
         faults=recorded.faults,
         crashes=[redacted(crash, system.options) for crash in recorded.crashes],
         failures=frequent_failures(recorded.history.operations),
     )
     if system.manifest is not None:
         notify("judging the traces")
-        verdict = _with_traces(verdict, system, places)
+        verdict = _with_traces(verdict, system, run_paths)
     reasons = [redacted(reason, system.options) for reason in recorded.problems + verdict.reasons]
     verdict = replace(
         verdict, reasons=reasons, status="refused" if verdict.anomalies else "undecided" if reasons else "accepted"
     )
-    write_reports(verdict, recorded.history, places.root)
+    write_reports(verdict, recorded.history, run_paths.root)
     return verdict
 
 
@@ -121,11 +124,11 @@ def _model(system: System, workload: Workload, asked: str | None) -> Model:
 
 
 async def _record(
-    system: System, workload: Workload, settings: Settings, places: RunPlaces, notify: Notify
+    system: System, workload: Workload, settings: Settings, run_paths: RunPaths, notify: Notify
 ) -> _Recorded:
     kinds = chosen_faults(system, settings.faults)
     notify("starting the nodes")
-    async with running(system, places, kinds, keep=settings.keep) as cluster:
+    async with running(system, run_paths, kinds, keep=settings.keep) as cluster:
         clients = settings.clients or CLIENTS_PER_NODE * len(cluster.nodes)
         load = Load(cluster, workload, settings.seed, clients / settings.rate_per_s)
         injector = Injector(cluster, kinds, settings.seed, settings.fault_s, load.writes, load.origin_s, notify)
@@ -142,13 +145,13 @@ async def _record(
             problems = [str(error)]
         finally:
             history = History(list(load.operations.values()), on_timeline(injector.injected))
-            write_history(history, places.history)
+            write_history(history, run_paths.history)
     return _Recorded(history, injector.injected, cluster.crashes, problems + load.never_succeeded())
 
 
-def _with_traces(verdict: SystemVerdict, system: System, places: RunPlaces) -> SystemVerdict:
+def _with_traces(verdict: SystemVerdict, system: System, run_paths: RunPaths) -> SystemVerdict:
     try:
-        checked = run_interruptibly(judge_events(system, places))
+        checked = run_interruptibly(judge_events(system, run_paths))
     except HarnessError as error:
         return replace(verdict, traces="unchecked", reasons=[*verdict.reasons, str(error)])
     verdict = replace(verdict, traces=checked.verdict.status, events=checked.verdict.events)

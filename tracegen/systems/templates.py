@@ -18,7 +18,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.system import Address, Refused
 
 SHOWN_CHARACTERS: Final = 200
-ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 16 * 1024 * 1024
 Variables = Mapping[str, object]
 
 _JINJA: Final = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True)
@@ -31,7 +31,7 @@ _JINJA.filters.update(
 )
 
 
-class UnexpectedAnswer(Exception):
+class UnexpectedResponse(Exception):
     """An answer is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
 
 
@@ -71,7 +71,7 @@ class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if _evaluate(self.refused, known, shown):
             raise Refused(shown)
         if not _evaluate(self.ok or ("200 <= status < 300" if self.http else "status == 0"), known, shown):
-            raise UnexpectedAnswer(shown)
+            raise UnexpectedResponse(shown)
         return _evaluate(self.result, known, shown)
 
     def _request(self, address: Address, variables: Variables) -> dict[str, Any]:
@@ -108,9 +108,9 @@ def render(source: str, variables: Variables) -> str:
 
 
 def _body(answer: http.client.HTTPResponse) -> bytes:
-    body = answer.read(ANSWER_BYTES_MAX + 1)
-    if len(body) > ANSWER_BYTES_MAX:
-        raise UnexpectedAnswer(f"the answer is longer than {ANSWER_BYTES_MAX:,} bytes")
+    body = answer.read(RESPONSE_BYTES_MAX + 1)
+    if len(body) > RESPONSE_BYTES_MAX:
+        raise UnexpectedResponse(f"the answer is longer than {RESPONSE_BYTES_MAX:,} bytes")
     if answer.length:  # a read with a limit does not check this
         raise http.client.IncompleteRead(body, answer.length)
     return body
@@ -121,7 +121,7 @@ def _evaluate(source: str, variables: Variables, answer: str) -> Any:
         value = _expression(source)(**variables)
         bool(value)  # raises if it is undefined
     except (jinja2.TemplateError, ValueError, TypeError) as error:
-        raise UnexpectedAnswer(f"{source!r} fails ({error}) on {answer}") from None
+        raise UnexpectedResponse(f"{source!r} fails ({error}) on {answer}") from None
     return value
 
 

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from tracegen.core.cluster import Answer, Connection
+from tracegen.core.cluster import Connection, Response
 from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read
 from tracegen.systems.amberio.workload.native import Native
@@ -19,10 +19,10 @@ PAGE = """<R xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsTruncated>{more}
 <Version><Key>k</Key><VersionId>{version}</VersionId><IsLatest>false</IsLatest><ETag>"e"</ETag></Version></R>"""
 
 
-def piece(first: int, last: int) -> Answer:
+def piece(first: int, last: int) -> Response:
     """A partial answer with these bytes of BODY, both inclusive."""
     headers = {b"content-range": f"bytes {first}-{last}/{len(BODY)}".encode(), b"x-amberio-generation": b"1"}
-    return Answer(206, headers, BODY[first : last + 1])
+    return Response(206, headers, BODY[first : last + 1])
 
 
 @pytest.mark.parametrize(
@@ -45,8 +45,8 @@ class Pages:
     def __init__(self, pages: Sequence[str]) -> None:
         self._pages = iter(pages)
 
-    async def request(self, *asked: object) -> Answer:
-        return Answer(200, {}, next(self._pages).encode())
+    async def request(self, *asked: object) -> Response:
+        return Response(200, {}, next(self._pages).encode())
 
 
 @pytest.mark.parametrize(("second", "is_right"), [(3, False), (2, True)])

@@ -22,7 +22,7 @@ from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.fault_spec import ARCHIVE_NEMESES, FaultSpec
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
 from tracegen.core.schedule import PlannedFault
 from tracegen.faults.inject import Injection, inject
@@ -77,7 +77,7 @@ def name_of(fault: PlannedFault) -> str:
 
 @asynccontextmanager
 async def stubs(root: Path, archive: ArchiveShape = SHAPE) -> AsyncIterator[ProcessCluster]:
-    cluster = ProcessCluster(RunPlaces(root), ClusterShape(2, 2, 2), archive=archive, command=STUB)
+    cluster = ProcessCluster(RunPaths(root), ClusterShape(2, 2, 2), archive=archive, command=STUB)
     try:
         await cluster.start()
         yield cluster
@@ -110,7 +110,7 @@ class Processes:
 
     def endpoint(self, node: str) -> str:
         """The archive's address in the node's configuration."""
-        config = yaml.safe_load(self.cluster._places.config(node).read_text())
+        config = yaml.safe_load(self.cluster._run_paths.config(node).read_text())
         endpoint: str = config["archive"]["s3"]["endpoint"]
         return endpoint
 

@@ -302,7 +302,7 @@ def test_a_late_write_with_a_condition_does_not_undo_a_later_one(world: World) -
 
 def test_what_was_signed_too_long_ago_is_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     proxy = world.archive._proxies["n1"]
-    monkeypatch.setattr(proxy, "_life_s", -1.0)
+    monkeypatch.setattr(proxy, "_lifetime_s", -1.0)
     with pytest.raises(ClientError, match="RequestTimeTooSkewed"):
         world.run(world.put("n1", b"late"))
     assert world.run(world.body()) is None

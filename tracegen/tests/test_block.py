@@ -21,7 +21,7 @@ def history_of(lie: str, seed: int, depth: int = 1) -> list[Request]:
         async with await asyncio.start_server(Liar(lie).serve, "127.0.0.1", 0) as server:
             connect = partial(NbdDevice.connect, f"nbd://127.0.0.1:{server.sockets[0].getsockname()[1]}")
             run = Run(Plan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect, None)
-            await run.carry_out()
+            await run.execute()
             await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
             return run.load.history
 

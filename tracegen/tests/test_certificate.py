@@ -177,7 +177,7 @@ def test_a_proxy_that_sends_its_own_errors_accuses_nobody() -> None:
 @pytest.mark.parametrize(("outage_s", "why"), [(0, "has failed every request"), (600, "requests failed")])
 def test_an_outage_is_no_verdict(outage_s: int, why: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "OUTAGE_S", outage_s)
-    monkeypatch.setattr(cleaning, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(cleaning, "TIMEOUT_S", 0.1)
     with serving() as server:
         server.trouble = lambda number, _: error(503, "SlowDown") if number > 50 else None
         result = run("--endpoint", server.url, "--json")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner import checking
 
 ACCEPTED = '{"status": "accepted"}'
@@ -27,10 +27,10 @@ def checker_is(monkeypatch: pytest.MonkeyPatch, folder: Path, script: str) -> No
 def test_a_checker_that_does_not_end_is_stopped_and_has_accepted_nothing(
     reaction: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(checking, "PATIENCE_S", 0.5)
+    monkeypatch.setattr(checking, "TIMEOUT_S", 0.5)
     monkeypatch.setattr(checking, "STOP_S", 0.5)
-    places = RunPlaces(tmp_path)
-    places.verdict.write_text(ACCEPTED)  # an earlier one
+    run_paths = RunPaths(tmp_path)
+    run_paths.verdict.write_text(ACCEPTED)  # an earlier one
     checker_is(monkeypatch, tmp_path, f'{reaction}echo $$ > "$4/pid"; echo ready; exec sleep 600')
     start = asyncio.create_subprocess_exec
 
@@ -41,15 +41,15 @@ def test_a_checker_that_does_not_end_is_stopped_and_has_accepted_nothing(
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_wait)
     with pytest.raises(HarnessError, match=r"has no verdict on .* after 0\.5 s"):
-        asyncio.run(checking.verify(places))
-    assert not places.verdict.exists()
+        asyncio.run(checking.verify(run_paths))
+    assert not run_paths.verdict.exists()
     with pytest.raises(ProcessLookupError):
         os.kill(int((tmp_path / "pid").read_text()), 0)
 
 
 def test_a_checker_that_crashes_has_accepted_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    places = RunPlaces(tmp_path)
-    places.verdict.write_text(ACCEPTED)
+    run_paths = RunPaths(tmp_path)
+    run_paths.verdict.write_text(ACCEPTED)
     checker_is(monkeypatch, tmp_path, "echo out of memory; exit 0")
     with pytest.raises(HarnessError, match=r"left no verdict on [^$]*out of memory"):
-        asyncio.run(checking.verify(places))
+        asyncio.run(checking.verify(run_paths))

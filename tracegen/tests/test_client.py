@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import Lost
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.scenario import Workload
@@ -21,14 +21,14 @@ from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.pace import Appointments
 from tracegen.systems.amberio.workload.s3 import S3
 
-APPLIED = Answer(200, {}, b'{"generation":2}')
-REPLAYED = Answer(200, {}, b'{"generation":2,"idempotent_replay":true}')
-REFUSED = Answer(412, {}, b"")
-GONE = Answer(204, {b"x-amberio-generation": b"2", b"x-amz-version-id": b"1"}, b"")
-MADE = Answer(200, {b"x-amberio-generation": b"2", b"x-amz-version-id": b"2", b"etag": b'"e"'}, b"")
-DOUBTED = Answer(503, {b"x-amberio-outcome": b"unknown"}, b"")
-UNDONE = Answer(503, {b"x-amberio-outcome": b"failed"}, b"")
-STARTED = Answer(200, {}, b'<R xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><UploadId>u</UploadId></R>')
+APPLIED = Response(200, {}, b'{"generation":2}')
+REPLAYED = Response(200, {}, b'{"generation":2,"idempotent_replay":true}')
+REFUSED = Response(412, {}, b"")
+GONE = Response(204, {b"x-amberio-generation": b"2", b"x-amz-version-id": b"1"}, b"")
+MADE = Response(200, {b"x-amberio-generation": b"2", b"x-amz-version-id": b"2", b"etag": b'"e"'}, b"")
+INVALIDATED = Response(503, {b"x-amberio-outcome": b"unknown"}, b"")
+UNDONE = Response(503, {b"x-amberio-outcome": b"failed"}, b"")
+STARTED = Response(200, {}, b'<R xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><UploadId>u</UploadId></R>')
 
 
 class FakeCluster:
@@ -36,13 +36,13 @@ class FakeCluster:
 
     nodes = ("n1", "n2")
 
-    def __init__(self, answers: Sequence[Answer | None]) -> None:
+    def __init__(self, answers: Sequence[Response | None]) -> None:
         self._answers = list(answers)
 
     def connection(self, node: str) -> "FakeCluster":
         return self
 
-    async def request(self, *_: object) -> Answer:
+    async def request(self, *_: object) -> Response:
         answer = self._answers.pop(0)
         if answer is None:
             raise Lost("no answer")
@@ -53,7 +53,7 @@ class FakeCluster:
 
 
 def written_down(
-    kind: str, answers: Sequence[Answer | None], room: Path, api: Api | None = None
+    kind: str, answers: Sequence[Response | None], room: Path, api: Api | None = None
 ) -> tuple[str, int | None]:
     """The outcome and the generation in the history."""
 
@@ -86,7 +86,7 @@ def written_down(
     ],
 )
 def test_a_write_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
-    kind: str, answers: list[Answer | None], outcome: tuple[str, int | None], tmp_path: Path
+    kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
     assert written_down(kind, answers, tmp_path) == outcome
 
@@ -96,7 +96,7 @@ def test_a_write_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
     [
         ("enabled", "put", [None, MADE], ("ok", 2)),
         ("enabled", "put", [UNDONE, MADE], ("failed", None)),
-        ("enabled", "put", [DOUBTED, REFUSED], ("unknown", None)),
+        ("enabled", "put", [INVALIDATED, REFUSED], ("unknown", None)),
         ("enabled", "delete", [None, GONE], ("ok", 2)),  # a delete marker, which nodes remember
         ("off", "delete", [None, GONE], ("unknown", None)),  # it may have found nothing: not remembered
         ("enabled", "delete_version", [None, GONE], ("ok", 2)),  # gone for good: late attempts find nothing
@@ -107,6 +107,6 @@ def test_a_write_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
     ],
 )
 def test_a_write_by_s3_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
-    versioning: str, kind: str, answers: list[Answer | None], outcome: tuple[str, int | None], tmp_path: Path
+    versioning: str, kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
     assert written_down(kind, answers, tmp_path, S3("x", versioning)) == outcome

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.disk.backing_store import Platter
+from tracegen.backends.disk.backing_store import BackingStore
 from tracegen.backends.disk.power import PoweredDisk
 from tracegen.core.errors import HarnessError
 
@@ -161,32 +161,32 @@ def test_sqlite_loses_no_commit_unless_it_does_not_sync(disk: Disk, synchronous:
 
 
 def test_nothing_is_remembered_of_what_is_durable(tmp_path: Path) -> None:
-    platter = Platter(tmp_path / "disk", tmp_path / "aside")
+    backing_store = BackingStore(tmp_path / "disk", tmp_path / "aside")
     (tmp_path / "disk").mkdir()
     for number in range(100):
         path = tmp_path / "disk" / f"{number}.tmp"
         handle = os.open(path, os.O_RDWR | os.O_CREAT)
-        platter.made(path)
-        platter.write(handle, b"x" * 1000, 0)
-        platter.sync(handle, path)
+        backing_store.made(path)
+        backing_store.write(handle, b"x" * 1000, 0)
+        backing_store.sync(handle, path)
         os.close(handle)
-        platter.rename(path, path.with_suffix(""))
-        platter.sync_directory(path.parent)
-    assert (platter._before, platter._changes, list((tmp_path / "aside").iterdir())) == ({}, [], [])
-    assert platter.cut() == 0
+        backing_store.rename(path, path.with_suffix(""))
+        backing_store.sync_directory(path.parent)
+    assert (backing_store._before, backing_store._changes, list((tmp_path / "aside").iterdir())) == ({}, [], [])
+    assert backing_store.cut() == 0
 
 
 def test_what_lay_about_for_a_while_is_written_back(tmp_path: Path) -> None:
-    platter = Platter(tmp_path / "disk", tmp_path / "aside")
+    backing_store = BackingStore(tmp_path / "disk", tmp_path / "aside")
     (tmp_path / "disk").mkdir()
     file = tmp_path / "disk" / "file"
     handle = os.open(file, os.O_RDWR | os.O_CREAT)
-    platter.made(file)
-    platter.write(handle, b"old", 0)
-    platter.write_back()
-    platter.write(handle, b"new", 0)
+    backing_store.made(file)
+    backing_store.write(handle, b"old", 0)
+    backing_store.write_back()
+    backing_store.write(handle, b"new", 0)
     os.close(handle)
-    platter.hold()
-    platter.write_back()  # suspended, as the power is about to be cut
-    assert platter.cut() == 1
+    backing_store.hold()
+    backing_store.write_back()  # suspended, as the power is about to be cut
+    assert backing_store.cut() == 1
     assert file.read_bytes() == b"old"

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.backends.docker.engine import Mark, connect, left_by
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.runner.checking import verify
 from tracegen.tests.engine import need_engine
@@ -37,7 +37,7 @@ def scenario(number: int) -> Scenario:
         FaultSpec(nemesis, at_s=0.3 + 1.5 * turn, for_s=1.0, target="next")
         for turn, nemesis in enumerate(KINDS[number % len(KINDS)])
     )
-    archive = ArchiveShape("s3", "write_back", request_life_s=3.0) if number % 2 else ArchiveShape()
+    archive = ArchiveShape("s3", "write_back", request_lifetime_s=3.0) if number % 2 else ArchiveShape()
     load = Workload(clients_per_node=4, keys=12, hot_keys=2)
     return Scenario(
         "short", "A short run.", "tests", 3.5, 1, ClusterShape(), load, faults, Path("short.toml"), archive=archive
@@ -58,10 +58,10 @@ def test_nothing_stays_of_many_runs(tmp_path: Path) -> None:
     before = children()
     seconds, first_operations = [], []
     for number in range(RUNS):
-        places = RunPlaces(tmp_path / str(number))
+        run_paths = RunPaths(tmp_path / str(number))
         began_s = time.monotonic()
-        report = asyncio.run(carry_out_on("docker", scenario(number), number, places))
-        checked = asyncio.run(verify(places))
+        report = asyncio.run(execute_on("docker", scenario(number), number, run_paths))
+        checked = asyncio.run(verify(run_paths))
         seconds.append(time.monotonic() - began_s)
         first_operations.append(report.load_from_us / 1e6)
         assert report.problems == [], report

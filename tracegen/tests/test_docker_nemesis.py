@@ -11,7 +11,7 @@ from tracegen.backends.docker.disk import VolumeDisk
 from tracegen.backends.docker.links import FilteredWire
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
 from tracegen.core.schedule import PlannedFault, links
 from tracegen.faults.inject import Injection, inject
@@ -64,7 +64,7 @@ async def _nobody() -> str:
 
 def started(root: Path, nemeses: Sequence[str]) -> Iterator[World]:
     need_engine()
-    cluster = DockerCluster(RunPlaces(root), SHAPE, nemeses=nemeses)
+    cluster = DockerCluster(RunPaths(root), SHAPE, nemeses=nemeses)
     with asyncio.Runner() as runner:
         try:
             runner.run(cluster.start())
@@ -100,7 +100,7 @@ FAULTS = [
     planned("disk_full"),
     planned("clock_jump", for_s=2.0, skew_ms=3_600_000.0),
     planned("clock_skew", for_s=2.0, skew_ms=-60_000.0),
-    planned("memory_limit", for_s=2.0, room_bytes=0),
+    planned("memory_limit", for_s=2.0, free_bytes=0),
 ]
 
 
@@ -143,7 +143,7 @@ def nothing(*_: object) -> None:
         (planned("partition", how="stall"), (FilteredWire, "stall")),
         (planned("one_way", how="stall"), (FilteredWire, "stall")),
         (planned("loss", drop_share=0.3), (DockerCluster, "lose")),
-        (planned("disk_full"), (VolumeDisk, "leave_room")),
+        (planned("disk_full"), (VolumeDisk, "leave_free_space")),
         (planned("clock_jump", for_s=1.0, skew_ms=3_600_000.0), (DockerCluster, "set_skew_ms")),
     ],
     ids=["partition-reset", "partition-stall", "one_way", "loss", "disk_full", "clock_jump"],

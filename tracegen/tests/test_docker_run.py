@@ -13,10 +13,10 @@ import msgspec
 import pytest
 
 from integration.support.cluster import wait_until
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.backends.docker.engine import HARNESS, RUN, Mark, connect, left_by
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.runner.checking import verify
 from tracegen.tests.engine import need_engine
@@ -33,26 +33,26 @@ def engine() -> None:
 
 def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_nothing(tmp_path: Path) -> None:
     scenario = scenarios.find("archive-partition-and-kill")
-    places = RunPlaces(tmp_path / "run")
+    run_paths = RunPaths(tmp_path / "run")
 
     async def story() -> None:
-        report = await carry_out_on("docker", scenario, 1, places)
+        report = await execute_on("docker", scenario, 1, run_paths)
         assert (report.adequate, report.problems) == (True, []), report
         assert report.backend == "docker"
         assert report.versions["image"].startswith("sha256:")
-        checked = await verify(places)
+        checked = await verify(run_paths)
         assert checked.verdict.status == "accepted", checked.text
 
     asyncio.run(story())
-    faults = msgspec.json.Decoder(Injection).decode_lines(places.faults.read_bytes())
+    faults = msgspec.json.Decoder(Injection).decode_lines(run_paths.faults.read_bytes())
     assert [fault.nemesis for fault in faults] == ["partition", "kill"]
     assert "n1>n2 broken" in faults[0].probe
-    assert all('"event":"serving"' in places.log(node).read_text() for node in report_nodes(places))
+    assert all('"event":"serving"' in run_paths.log(node).read_text() for node in report_nodes(run_paths))
     assert left_by(connect(), harness=Mark().harness).count == 0
 
 
-def report_nodes(places: RunPlaces) -> list[str]:
-    return [log.stem for log in places.root.glob("logs/n*.log")]
+def report_nodes(run_paths: RunPaths) -> list[str]:
+    return [log.stem for log in run_paths.root.glob("logs/n*.log")]
 
 
 @pytest.fixture

@@ -96,7 +96,7 @@ def test_an_archive_changes_nothing_else_and_its_faults_are_ones_that_a_file_cou
 
 def test_a_thousand_seeds_draw_everything_there_is() -> None:
     drawn = [draw(seed) for seed in MANY]
-    every = {*OF_NODES, *OF_LINKS, *ARCHIVE_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "rotten_rows"}
+    every = {*OF_NODES, *OF_LINKS, *ARCHIVE_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every
     assert set(NEMESES) - {*CONTAINER_NEMESES, "glitches"} == every, "glitches have a range of their own"
     assert {fault.slows for one in drawn for fault in one.faults} == {"all", "syncs"}

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from checker.trace import manifest
 from tracegen.cli.main import app
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.writing import to_toml
 from tracegen.search.guide import coverage
@@ -65,10 +65,10 @@ def test_a_tuple_says_action_branch_and_whose_ballots_were_there_before() -> Non
 
 
 def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) -> None:
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(draw(2), 2, places)
-    tuples = reached_in(events.load(places.traces))
-    assert look(places, report).reached == tuples
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(draw(2), 2, run_paths)
+    tuples = reached_in(events.load(run_paths.traces))
+    assert look(run_paths, report).reached == tuples
     actions = {each[0] for each in tuples}
     assert {"Prepare", "Promise", "Propose", "Accept", "Acknowledge"} <= actions
     never = {coverage.describe(branch) for branch in coverage.never_reached(tuples)}
@@ -79,9 +79,9 @@ def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) ->
 
 
 def test_a_run_with_an_archive_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
-    places = RunPlaces(tmp_path / "run")
-    simulate(scenarios.find("archive-tombstones"), 1, places)
-    assert coverage.branches_of(reached_in(events.load(places.traces))) >= coverage.WITH_AN_ARCHIVE
+    run_paths = RunPaths(tmp_path / "run")
+    simulate(scenarios.find("archive-tombstones"), 1, run_paths)
+    assert coverage.branches_of(reached_in(events.load(run_paths.traces))) >= coverage.WITH_AN_ARCHIVE
 
 
 def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> N
     report = json.loads(result.stdout)
     assert "Propose condition=absent" in report["scenarios"]["may-write"]["alone"]
     assert "Propose condition=absent" not in report["scenarios"]["writes"]["reached"]
-    assert {"Evict", "Doubt"} <= set(report["never"])
+    assert {"Evict", "Invalidate"} <= set(report["never"])
 
 
 def test_the_branches_are_those_of_the_manifest_and_what_is_unreachable_is_among_them() -> None:
@@ -132,10 +132,10 @@ def assert_can_be_outlived(scenario: Scenario) -> None:
 @settings(max_examples=25, deadline=None)
 @given(seed=SEEDS, other=SEEDS)
 def test_a_variation_of_what_is_drawn_can_be_outlived_as_well(way: Variation, seed: int, other: int) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     scenario = draw(seed)
     for _ in range(3):
-        scenario = way(chance, scenario, draw(other))
+        scenario = way(rng, scenario, draw(other))
         assert_can_be_outlived(scenario)
 
 

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from tracegen.cli.main import app
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.runner.checking import verify
 from tracegen.search.guide.coverage import describe, never_reached
@@ -80,4 +80,4 @@ def test_no_seed_accuses_the_honest_server_and_all_of_the_spec_is_reached(tmp_pa
     # a run in which a fault had no effect is no evidence: the next one takes its place, if its share has another
     assert len(kept) >= len(SEEDS) // JUDGED_EVERY // 2
     for root in kept:
-        assert asyncio.run(verify(RunPlaces(root))).verdict.status == "accepted", root
+        assert asyncio.run(verify(RunPaths(root))).verdict.status == "accepted", root

@@ -10,7 +10,7 @@ from tracegen.search.swarm.hunt import hunt, hunt_all, shipped
 SEEDS = range(1, 11)
 
 BY_TRACE = ("accept-below-promise", "oldest-of-group-wins", "refused-but-written", "version-not-kept")
-BY_HISTORY = ("list-skips-unsettled", "etag-of-previous", "retry-new-write-id")
+BY_HISTORY = ("list-skips-unresolved", "etag-of-previous", "retry-new-write-id")
 BY_RUN = ("range-off-by-one", "part-not-fsynced", "parts-of-one")
 
 

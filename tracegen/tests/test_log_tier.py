@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from checker.verify import Options, verify
 from tracegen.cli.main import app
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
 from tracegen.search.swarm.log_tier_command import MUTANTS
@@ -31,7 +31,7 @@ def test_engine_and_log_recover_from_a_crash_after_any_write() -> None:
 
 @pytest.mark.deep
 def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
-    one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
+    one, other = (RunPaths(tmp_path / name) for name in ("one", "other"))
     outcome = simulate(5, one)
     assert outcome == simulate(5, other)
     assert (one.root / "log.ndjson").read_bytes() == (other.root / "log.ndjson").read_bytes()

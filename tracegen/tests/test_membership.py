@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.writing import to_toml
 from tracegen.runner.checking import verify
 from tracegen.search.swarm import draw_changes
@@ -32,13 +32,13 @@ def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
 def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path) -> None:
     if backend == "docker":
         need_engine()
-    places = RunPlaces(tmp_path / "run")
+    run_paths = RunPaths(tmp_path / "run")
     usual = scenarios.find("members-cut-in-a-move")
     busier = replace(usual, workload=replace(usual.workload, clients_per_node=3))  # enough evidence on a slow machine
-    report = asyncio.run(carry_out_on(backend, busier, 1, places))
+    report = asyncio.run(execute_on(backend, busier, 1, run_paths))
     assert report.problems == []
-    assert any(b'"event":"Copy"' in file.read_bytes() for file in places.traces.glob("n4.*"))
-    checked = asyncio.run(verify(places, "--jvms=1"))
+    assert any(b'"event":"Copy"' in file.read_bytes() for file in run_paths.traces.glob("n4.*"))
+    checked = asyncio.run(verify(run_paths, "--jvms=1"))
     assert checked.verdict.status == "accepted", checked.text
 
 
@@ -47,7 +47,7 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
 def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
     outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
-    checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
+    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
     assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text
 
 
@@ -55,5 +55,5 @@ def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
 def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
     """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
     outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("members-rolling"))
-    checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
+    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
     assert checked.verdict.status == "accepted", checked.text

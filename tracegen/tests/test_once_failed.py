@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
 from tracegen.search.swarm.trial import try_seed
 
@@ -29,4 +29,4 @@ def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
 @pytest.mark.deep
 def test_tlc_accepts_a_lost_disk_beside_a_path_whose_replicas_no_event_names(tmp_path: Path) -> None:
     kept = try_seed(7088, (), tmp_path, is_wanted=True).kept
-    assert asyncio.run(verify(RunPlaces(Path(kept)))).verdict.status == "accepted"
+    assert asyncio.run(verify(RunPaths(Path(kept)))).verdict.status == "accepted"

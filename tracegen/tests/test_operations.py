@@ -9,7 +9,7 @@ import pytest
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import ScenarioError
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
 from tracegen.systems.amberio.sim.session import simulate
@@ -70,11 +70,11 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
         { at_s = 0.4, client = "b", node = "n1", kind = "list", page = 1 },
         """
     )
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(story, 1, places)
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(story, 1, run_paths)
     assert report.adequate
-    assert look(places, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
+    assert look(run_paths, report).found == ()
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
     written = [
         (each.client, each.op, each.kind, each.node, each.condition, each.generation, each.status)
         for each in sorted(history, key=lambda operation: (operation.invoke_us, operation.client))
@@ -107,10 +107,10 @@ def test_every_kind_can_be_listed_and_an_honest_cluster_answers_it_well(api: str
         """,
         speaks,
     )
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(story, 1, places)
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(story, 1, run_paths)
     assert report.operations["unknown"] == 0
-    assert look(places, report).found == ()
+    assert look(run_paths, report).found == ()
 
 
 def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: Path) -> None:
@@ -130,10 +130,10 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
         """,
         '[workload]\napi = "s3"\nversioning = "enabled"\n',
     )
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(story, 1, places)
-    assert look(places, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(story, 1, run_paths)
+    assert look(run_paths, report).found == ()
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
     written = [
         (each.client, each.kind, each.of_version, each.generation, each.version, each.deleted, each.status)
         for each in sorted(history, key=lambda operation: operation.invoke_us)
@@ -171,10 +171,10 @@ def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
     put = '{{ at_s = {}, client = "{}", node = "n1", kind = "put", key = "k", size_bytes = 10 }},'
     puts = [put.format(0.1, "a"), *(put.format(0.2 + number / 50, "b") for number in range(between))]
     late = '{ at_s = 1.0, client = "a", node = "n2", kind = "put_replay_late", key = "k", again = 1 }'
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(parsed("\n".join([*puts, late])), 1, places)
-    assert look(places, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(parsed("\n".join([*puts, late])), 1, run_paths)
+    assert look(run_paths, report).found == ()
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
     first, again = (each for each in history if each.client == "a")
     assert (again.generation, again.sha256) == (generation, first.sha256)
     assert (again.write_id == first.write_id) == (generation == 1)
@@ -193,10 +193,10 @@ def test_uploads_of_parts_old_versions_and_bodies_that_come_again_are_written_do
         """,
         '[workload]\napi = "s3"\nversioning = "enabled"\n',
     )
-    places = RunPlaces(tmp_path / "run")
-    report = simulate(story, 1, places)
-    assert look(places, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
+    run_paths = RunPaths(tmp_path / "run")
+    report = simulate(story, 1, run_paths)
+    assert look(run_paths, report).found == ()
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
     upload, _, tag, copied, repeated = (each for each in history if each.client == "a")
     assert (upload.parts, (upload.etag or "")[-2:], tag.of_version, copied.source_version) == (3, "-3", 2, 2)
     reads = {each.sha256 for each in history if each.client == "b"}

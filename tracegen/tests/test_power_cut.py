@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.backends.disk.power import PoweredDisk
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import Checked, verify
 from tracegen.runner.report import RunReport
 
@@ -34,25 +34,25 @@ def fuse(tmp_path: Path) -> None:
         pytest.skip(str(error))
 
 
-def judged(places: RunPlaces, mutants: list[str]) -> tuple[RunReport, Checked]:
+def judged(run_paths: RunPaths, mutants: list[str]) -> tuple[RunReport, Checked]:
     async def story() -> tuple[RunReport, Checked]:
         scenario = scenarios.find("mutant-skip-fsync")
-        return await carry_out_on("process", scenario, 1, places, mutants=mutants), await verify(places)
+        return await execute_on("process", scenario, 1, run_paths, mutants=mutants), await verify(run_paths)
 
     return asyncio.run(story())
 
 
 def test_the_honest_server_loses_nothing_with_its_power(tmp_path: Path) -> None:
-    places = RunPlaces(tmp_path / "run")
-    report, checked = judged(places, [])
+    run_paths = RunPaths(tmp_path / "run")
+    report, checked = judged(run_paths, [])
     assert (report.inadequate, report.problems) == ([], [])
     assert checked.verdict.status == "accepted", checked.text
-    assert not any(os.path.ismount(places.disks / node) for node in report.nodes)
-    assert not places.disks.exists() and not places.platters.exists()
+    assert not any(os.path.ismount(run_paths.disks / node) for node in report.nodes)
+    assert not run_paths.disks.exists() and not run_paths.platters.exists()
 
 
 def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
     """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
-    _, checked = judged(RunPlaces(tmp_path / "run"), ["skip-fsync"])
+    _, checked = judged(RunPaths(tmp_path / "run"), ["skip-fsync"])
     assert checked.verdict.status == "refused"
     assert checked.verdict.refused or any("gave up what its disk held" in each for each in checked.verdict.problems)

@@ -12,11 +12,11 @@ import pytest
 
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.faults.inject import Injection
 from tracegen.runner.report import Evidence, RunReport, reasons_against
-from tracegen.runner.run import carry_out
+from tracegen.runner.run import execute
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.systems.amberio.workload import final
 from tracegen.tests.stub import STUB
@@ -34,8 +34,8 @@ def scenario_of(*faults: FaultSpec, workload: Workload | None = None) -> Scenari
 
 def run_on_stubs(scenario: Scenario, root: Path, dies_at: str = "never") -> RunReport:
     """Make a run. Node n2 dies when the run says that it begins with `dies_at`."""
-    places = RunPlaces(root)
-    cluster = ProcessCluster(places, scenario.cluster, command=STUB)
+    run_paths = RunPaths(root)
+    cluster = ProcessCluster(run_paths, scenario.cluster, command=STUB)
     alive = ["n2"]
 
     def notify(step: str) -> None:
@@ -44,7 +44,7 @@ def run_on_stubs(scenario: Scenario, root: Path, dies_at: str = "never") -> RunR
             assert process is not None
             os.kill(process.pid, signal.SIGKILL)
 
-    return asyncio.run(carry_out(scenario, 5, cluster, places, notify=notify))
+    return asyncio.run(execute(scenario, 5, cluster, run_paths, notify=notify))
 
 
 def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
@@ -82,8 +82,8 @@ class SlowToRestart(ProcessCluster):
 def test_a_slow_restart_moves_the_next_fault_and_the_end_of_the_load(tmp_path: Path) -> None:
     kill = FaultSpec("kill", at_s=0.0, for_s=0.1, target="n1")
     partition = FaultSpec("partition", at_s=0.2, for_s=0.1, target="n2", how="reset")
-    scenario, places = dataclasses.replace(scenario_of(kill, partition), duration_s=0.3), RunPlaces(tmp_path)
-    report = asyncio.run(carry_out(scenario, 5, SlowToRestart(places, SHAPE, command=STUB), places))
+    scenario, run_paths = dataclasses.replace(scenario_of(kill, partition), duration_s=0.3), RunPaths(tmp_path)
+    report = asyncio.run(execute(scenario, 5, SlowToRestart(run_paths, SHAPE, command=STUB), run_paths))
     assert report.inadequate == ["n1 left no trace", "n2 left no trace"]
 
 
@@ -97,7 +97,7 @@ def test_a_run_whose_nodes_leave_no_trace_is_not_adequate(tmp_path: Path) -> Non
 def test_a_node_that_ends_by_itself_is_a_problem_of_the_run_that_names_it(
     dies_at: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(final, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(final, "TIMEOUT_S", 0.2)
     report = run_on_stubs(scenario_of(), tmp_path, dies_at)
     assert report.problems[0].startswith("n2 ended") and "exit code -9" in report.problems[0]
     assert "n2" not in report.stopped
@@ -112,7 +112,7 @@ def test_a_node_that_ends_by_itself_is_not_forgotten_when_a_fault_starts_it_agai
 def test_an_object_that_nobody_can_read_any_more_is_a_problem_of_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(final, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(final, "TIMEOUT_S", 0.2)
     monkeypatch.setenv("AMBERIO_STUB_READ", "500")
     workload = dataclasses.replace(scenario_of().workload, deadline_s=30.0)  # the one final read must not time out
     report = run_on_stubs(scenario_of(workload=workload), tmp_path)

@@ -165,8 +165,8 @@ ARCHIVE = 'kind = "s3"\nmode = "write_back"\n'
             "faults[0].nemesis is archive_late; it breaks the connection to an S3 archive",
         ),
         (
-            f'[archive]\n{ARCHIVE}request_life_s = 1\n[[faults]]\nnemesis = "archive_late"',
-            "faults[0].late_s is 2; archive.request_life_s is 1, and the archive refuses what is older: use less",
+            f'[archive]\n{ARCHIVE}request_lifetime_s = 1\n[[faults]]\nnemesis = "archive_late"',
+            "faults[0].late_s is 2; archive.request_lifetime_s is 1, and the archive refuses what is older: use less",
         ),
         (
             f'[archive]\n{ARCHIVE}[[faults]]\nnemesis = "archive_down"\nshare = 0.1',
@@ -190,7 +190,7 @@ def test_the_longest_matching_rule_decides_and_nodes_are_configured_with_all_rul
         "s3": {},
         "rules": [{"prefix": "x/k", "mode": "none"}, {"prefix": "x/k00", "mode": "write_through"}],
         "evict_above_bytes": 9,
-        "request_life_s": 5.0,
+        "request_lifetime_s": 5.0,
         "refused_again_s": 2.0,
         "takeover_s": 1.5,
     }

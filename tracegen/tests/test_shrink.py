@@ -14,7 +14,7 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.search.shrink.attempts import way
 from tracegen.search.shrink.passes import plainer_archive
@@ -51,19 +51,19 @@ SCENARIO = Scenario(
 OPERATIONS_MAX = 12
 FAULTS_MAX = 2
 
-Failing = Callable[[str], RunPlaces]
+Failing = Callable[[str], RunPaths]
 
 
 @pytest.fixture
 def failing(tmp_path: Path) -> Failing:
     """Returns a failing run with a mutant, from the first seed that reveals it."""
 
-    def make(mutant: str) -> RunPlaces:
+    def make(mutant: str) -> RunPaths:
         for seed in range(1, 20):
-            places = RunPlaces(tmp_path / f"{mutant}-{seed}")
-            report = simulate(SCENARIO, seed, places, mutants=(mutant,))
-            if look(places, report).found:
-                return places
+            run_paths = RunPaths(tmp_path / f"{mutant}-{seed}")
+            report = simulate(SCENARIO, seed, run_paths, mutants=(mutant,))
+            if look(run_paths, report).found:
+                return run_paths
         raise AssertionError(f"{mutant} shows with no seed")
 
     return make
@@ -73,9 +73,9 @@ def failing(tmp_path: Path) -> Failing:
 def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     mutant: str, failing: Failing, tmp_path: Path
 ) -> None:
-    places = failing(mutant)
-    ways = set(map(way, look(places, report_of(places)).found))
-    shrunk = shrink(places)
+    run_paths = failing(mutant)
+    ways = set(map(way, look(run_paths, report_of(run_paths)).found))
+    shrunk = shrink(run_paths)
     assert len(shrunk.scenario.operations) <= OPERATIONS_MAX
     assert len(shrunk.scenario.faults) <= FAULTS_MAX
     file = tmp_path / "small.toml"
@@ -83,16 +83,16 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     small = scenarios.load(file)
     assert replace(small, path=Path()) == replace(shrunk.scenario, path=Path())
     for number in (1, 2):
-        again = RunPlaces(tmp_path / f"again-{number}")
+        again = RunPaths(tmp_path / f"again-{number}")
         found = look(again, simulate(small, small.seed, again, mutants=(mutant,))).found
         assert found[0] == shrunk.findings[0]
         assert ways.intersection(map(way, found))
-    unbroken = RunPlaces(tmp_path / "unbroken")
+    unbroken = RunPaths(tmp_path / "unbroken")
     assert look(unbroken, simulate(small, small.seed, unbroken)).found == ()
 
 
-def asked(places: RunPlaces) -> list[tuple[object, ...]]:
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
+def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
     mine = [each for each in history if not each.client.startswith("final-")]
     return sorted(
         (each.client, each.op, each.kind, each.path, each.condition, each.span or (), _written_bytes(each))
@@ -107,7 +107,7 @@ def _written_bytes(operation: Operation) -> int:
 
 
 def test_a_recorded_run_asks_for_the_same_when_it_is_done_again(tmp_path: Path) -> None:
-    first, second = RunPlaces(tmp_path / "first"), RunPlaces(tmp_path / "second")
+    first, second = RunPaths(tmp_path / "first"), RunPaths(tmp_path / "second")
     simulate(replace(SCENARIO, faults=()), 7, first)
     listed = recorded(first)
     simulate(listed, 7, second)
@@ -133,10 +133,10 @@ def test_an_archive_that_does_not_matter_is_shrunk_away_and_one_that_does_is_mad
 
 
 def test_a_run_with_nothing_wrong_cannot_be_shrunk(tmp_path: Path) -> None:
-    places = RunPlaces(tmp_path / "well")
-    simulate(replace(SCENARIO, faults=(), duration_s=1.0), 1, places)
+    run_paths = RunPaths(tmp_path / "well")
+    simulate(replace(SCENARIO, faults=(), duration_s=1.0), 1, run_paths)
     with pytest.raises(HarnessError, match="nothing is wrong with this run"):
-        shrink(places)
+        shrink(run_paths)
 
 
 def test_a_directory_that_is_no_run_is_reported(tmp_path: Path) -> None:
@@ -146,11 +146,11 @@ def test_a_directory_that_is_no_run_is_reported(tmp_path: Path) -> None:
 
 
 def test_the_command_prints_the_timeline_and_tlc_refuses_the_run_too(failing: Failing) -> None:
-    places = failing("generation-skips")
-    result = CliRunner().invoke(app, ["shrink", str(places.root)])
+    run_paths = failing("generation-skips")
+    result = CliRunner().invoke(app, ["shrink", str(run_paths.root)])
     assert result.exit_code == 0, result.output
     assert "asks" in result.output
     assert "REFUSED" in result.output
-    text = (places.root / "shrunk.toml").read_text()
+    text = (run_paths.root / "shrunk.toml").read_text()
     assert text.startswith("# Shrunk from stirred-")
     assert "--mutant generation-skips" in text

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.sim.session import simulate
 
@@ -17,24 +17,26 @@ LOAD = Workload(
 )
 
 
-def of_every_kind(seed: int, root: Path) -> RunPlaces:
+def of_every_kind(seed: int, root: Path) -> RunPaths:
     """A run in which nodes are killed, paused and restarted all the time."""
     faults = tuple(
         FaultSpec(nemesis, at_s=0.3 + 0.5 * turn, for_s=0.4, target=f"n{turn % 3 + 1}")
         for turn, nemesis in enumerate(("kill", "power_cut", "pause", "restart"))
     )
     scenario = Scenario("exact", "says", "tests", 2.6, seed, ClusterShape(3, 3, 2), LOAD, faults, Path("exact.toml"))
-    places = RunPlaces(root / str(seed))
-    simulate(scenario, seed, places)
-    return places
+    run_paths = RunPaths(root / str(seed))
+    simulate(scenario, seed, run_paths)
+    return run_paths
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 3, 4))])
 def test_a_write_that_was_not_sent_is_in_no_trace(seed: int, tmp_path: Path) -> None:
-    places = of_every_kind(seed, tmp_path)
-    history = [json.loads(line) for line in places.history.read_text().splitlines()]
+    run_paths = of_every_kind(seed, tmp_path)
+    history = [json.loads(line) for line in run_paths.history.read_text().splitlines()]
     seen = {
-        json.loads(line).get("write_id") for file in places.traces.iterdir() for line in file.read_text().splitlines()
+        json.loads(line).get("write_id")
+        for file in run_paths.traces.iterdir()
+        for line in file.read_text().splitlines()
     }
     writes = [each for each in history if each["write_id"] and not each["used_id"]]  # used ids are ambiguous
     unsent = {each["write_id"] for each in writes if each["outcome"] == "failed" and each["status"] is None}

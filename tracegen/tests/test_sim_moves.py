@@ -21,7 +21,7 @@ from impl.node.startup.running import Running
 from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.sim.cluster import SimCluster
 
@@ -48,7 +48,7 @@ class Operated(SimCluster):
     async def change(self, *nodes: NodeChange) -> None:
         """Returns once the slots have moved."""
         await self.ask_for(*nodes)
-        await self.until(lambda now: now.is_settled)
+        await self.until(lambda now: now.is_finalized)
 
     async def ask_for(self, *nodes: NodeChange) -> None:
         await self.sim_node("n1").run(self.running().moves.changes.change(MembershipChange(nodes)))
@@ -80,7 +80,7 @@ class Operated(SimCluster):
 
 def run(shape: ClusterShape, directory: Path, story: Callable[[Operated], Awaitable[None]]) -> None:
     loop = SimLoop(120)
-    cluster = Operated(shape, RunPlaces(directory), loop, "1", trace=False)
+    cluster = Operated(shape, RunPaths(directory), loop, "1", trace=False)
 
     async def main() -> None:
         await cluster.start()
@@ -169,7 +169,7 @@ def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path:
 
         await cluster.put("only", 1)
         await cluster.kill("n1")
-        assert await cluster.rot_rows("n1", "1", "registers") == 1
+        assert await cluster.corrupt_table_rows("n1", "1", "registers") == 1
         await cluster.start_node("n1")
         ledger = cluster.running().moves.ledger
         await cluster.sim_node("n1").run(count())
@@ -193,7 +193,7 @@ def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
         await cluster.ask_for(NodeChange("n4", "dead"))
         await cluster.until(lambda now: all(set(group.nodes) == {"n1", "n2", "n3"} for group in now.groups))
         await cluster.start_node("n5")
-        await cluster.until(lambda now: now.is_settled)
+        await cluster.until(lambda now: now.is_finalized)
 
     run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, story)
 
@@ -256,7 +256,7 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
                 await cluster.head("n2", "kept")
             return
         await cluster.set_pace(PaceChange(is_paused=False))
-        await cluster.until(lambda now: now.is_settled)
+        await cluster.until(lambda now: now.is_finalized)
         await cluster.kill("n1")
         assert await cluster.head("n2", "kept") is not None
 
@@ -297,6 +297,6 @@ def test_a_move_yields_to_busy_clients_but_goes_on(tmp_path: Path) -> None:
         reading.cancel()
 
     for is_busy in (False, True):
-        with patch.object(transfer, "PATHS_AT_ONCE_MAX", 1):
+        with patch.object(transfer, "PATH_CONCURRENCY", 1):
             run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path / str(is_busy), partial(story, is_busy=is_busy))
     assert took_s[1] > 3 * took_s[0], "in virtual time"

@@ -12,7 +12,7 @@ from tracegen.backends.disk.power import NEMESES as POWERED
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, MACHINE_NEMESES, NEMESES, FaultSpec
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio.sim.session import simulate
@@ -30,7 +30,7 @@ LOAD = Workload(
     sizes=(SizeRange(4, 10, 500), SizeRange(1, 70_000, 90_000)),
 )
 ONE_FAULT = {
-    "disk_full": FaultSpec("disk_full", at_s=0.4, for_s=1.0, target="n2", room_bytes=0),
+    "disk_full": FaultSpec("disk_full", at_s=0.4, for_s=1.0, target="n2", free_bytes=0),
     "disk_restored": FaultSpec("disk_restored", at_s=0.3, for_s=2.5, target="n2"),
     "drop": FaultSpec("drop", at_s=0.4, for_s=1.0, target="n2", period_s=0.3),
     "flap": FaultSpec("flap", at_s=0.4, for_s=1.5, target="n2"),
@@ -42,14 +42,14 @@ def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> Scenario:
 
 
 def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
-    return simulate(scenario_of(*faults), seed, RunPlaces(root))
+    return simulate(scenario_of(*faults), seed, RunPaths(root))
 
 
 @pytest.mark.parametrize("nemesis", [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES)])
 def test_each_fault_bites_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))
     scenario = replace(scenario_of(fault), workload=replace(LOAD, think_ms=70) if is_small else LOAD)
-    report = simulate(scenario, 1, RunPlaces(tmp_path / "run"))
+    report = simulate(scenario, 1, RunPaths(tmp_path / "run"))
     assert report.inadequate == [] and report.problems == []
     assert report.backend == "sim" and report.operations["ok"] > 100
 
@@ -70,12 +70,14 @@ def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: 
 
 def test_events_that_rot_before_they_are_in_the_trace_accuse_nobody(tmp_path: Path) -> None:
     """The node treats its disk as lost, and says so: its trace goes on with a new life, not with what has rotted."""
-    rots = FaultSpec("rotten_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
-    places = RunPlaces(tmp_path / "run")
-    findings = look(places, simulate(scenario_of(rots), 1, places))
+    rots = FaultSpec("corrupt_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
+    run_paths = RunPaths(tmp_path / "run")
+    findings = look(run_paths, simulate(scenario_of(rots), 1, run_paths))
     assert findings.found == ()
-    lives = [line for file in places.traces.glob("n2.*") for line in file.read_text().splitlines() if '"Lose"' in line]
-    assert len(lives) == 1
+    disk_generations = [
+        line for file in run_paths.traces.glob("n2.*") for line in file.read_text().splitlines() if '"Lose"' in line
+    ]
+    assert len(disk_generations) == 1
 
 
 @pytest.mark.deep
@@ -84,7 +86,7 @@ def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: 
     """The only path is in the only slot, which has replicas on three of the five nodes."""
     shape, load = ClusterShape(nodes=5, factor=3, min_write_replicas=2, slots=1), replace(LOAD, keys=1, hot_keys=0)
     lost = replace(scenario_of(FaultSpec("disk_lost", at_s=0.8, for_s=0.4, target=node)), cluster=shape, workload=load)
-    simulate(lost, 1, RunPlaces(tmp_path / "run"))
+    simulate(lost, 1, RunPaths(tmp_path / "run"))
     assert register.check(tmp_path / "run" / "traces") == []
 
 
@@ -106,7 +108,7 @@ def test_a_node_may_be_struck_in_the_middle_of_a_write(nemesis: str, tmp_path: P
 def test_a_node_struck_again_while_all_start_keeps_no_other_away(tmp_path: Path) -> None:
     dark = FaultSpec("power_cut", at_s=0.2, for_s=0.1, target="n1+n2+n3")
     again = FaultSpec("disk_lost", at_s=0.31, for_s=0.1, target="n1")
-    report = simulate(scenario_of(dark, again, duration_s=0.8), 1, RunPlaces(tmp_path / "run"))
+    report = simulate(scenario_of(dark, again, duration_s=0.8), 1, RunPaths(tmp_path / "run"))
     assert report.problems == []
     faults = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
     assert [fault["bit"] for fault in faults] == [True, True]
@@ -146,7 +148,7 @@ def test_a_partition_may_have_the_shape_of_a_bridge_or_of_a_ring(shape: str, tmp
     target = "all" if shape == "ring" else "n3"
     fault = FaultSpec("partition", at_s=0.4, for_s=1.0, target=target, shape=shape)
     scenario = replace(scenario_of(fault), cluster=ClusterShape(5, 3, 2))
-    report = simulate(scenario, 1, RunPlaces(tmp_path / "run"))
+    report = simulate(scenario, 1, RunPaths(tmp_path / "run"))
     assert report.inadequate == [] and report.problems == []
 
 
@@ -155,7 +157,7 @@ SLOWER = replace(LOAD, think_ms=50.0)
 
 
 def archive_scenario(mode: str, *faults: FaultSpec) -> Scenario:
-    archive = ArchiveShape("s3", mode, request_life_s=1.0)
+    archive = ArchiveShape("s3", mode, request_lifetime_s=1.0)
     return replace(scenario_of(*faults, duration_s=2.0), archive=archive, workload=SLOWER)
 
 
@@ -164,7 +166,7 @@ def archive_scenario(mode: str, *faults: FaultSpec) -> Scenario:
     [
         ("archive_slow", "write_through"),
         ("archive_throttle", "write_back"),
-        ("archive_lost_answer", "write_through"),
+        ("archive_lost_response", "write_through"),
         ("archive_cut", "write_back"),
         ("archive_late", "write_back"),
         ("archive_refuse", "write_back"),
@@ -174,7 +176,7 @@ def test_each_fault_of_the_archive_bites_and_the_archive_holds_what_it_should(
     nemesis: str, mode: str, tmp_path: Path
 ) -> None:
     fault = FaultSpec(nemesis, at_s=0.3, for_s=1.2, target="all", late_s=0.7)
-    report = simulate(archive_scenario(mode, fault), 1, RunPlaces(tmp_path / "run"))
+    report = simulate(archive_scenario(mode, fault), 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.inadequate == []
     held = [json.loads(line) for line in (tmp_path / "run" / "archive.ndjson").read_text().splitlines()]
     assert {"at_s", "key", "generation", "etag"} <= held[0].keys()
@@ -183,7 +185,7 @@ def test_each_fault_of_the_archive_bites_and_the_archive_holds_what_it_should(
 def test_an_outage_of_the_archive_costs_no_write_back_a_failure(tmp_path: Path) -> None:
     fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
-    report = simulate(replace(archive_scenario("write_back", fault), workload=load), 1, RunPlaces(tmp_path / "run"))
+    report = simulate(replace(archive_scenario("write_back", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.operations["unknown"] == 0
     writes = [json.loads(line) for line in (tmp_path / "run" / "history.ndjson").read_text().splitlines()]
     refused = {each["status"] for each in writes if each["outcome"] == "failed"}
@@ -193,7 +195,7 @@ def test_an_outage_of_the_archive_costs_no_write_back_a_failure(tmp_path: Path) 
 def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path: Path) -> None:
     fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
-    simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPlaces(tmp_path / "run"))
+    simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     (struck,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
     writes = [json.loads(line) for line in (tmp_path / "run" / "history.ndjson").read_text().splitlines()]
     during = [
@@ -216,16 +218,16 @@ def test_the_last_look_at_the_archive_finds_what_a_mutant_did(mutant: str, found
     scenario = scenarios.find(f"mutant-{mutant}")
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
     report = simulate(
-        replace(scenario, duration_s=2.0, faults=faults), 1, RunPlaces(tmp_path / "run"), mutants=(mutant,)
+        replace(scenario, duration_s=2.0, faults=faults), 1, RunPaths(tmp_path / "run"), mutants=(mutant,)
     )
     assert any(found in problem for problem in report.problems), report.problems
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unsettled", "collect-unsettled-tombstone"])
+@pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(f"mutant-{mutant}")
-    honest, broken = RunPlaces(tmp_path / "honest"), RunPlaces(tmp_path / "broken")
+    honest, broken = RunPaths(tmp_path / "honest"), RunPaths(tmp_path / "broken")
     simulate(scenario, 1, honest)
     simulate(scenario, 1, broken, mutants=(mutant,))
     assert register.check(honest.traces) == []

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.search.swarm.trial import Outcome, try_seed
 from tracegen.systems.amberio.sim import session
 from tracegen.systems.amberio.sim.cluster import SimCluster
@@ -30,7 +30,7 @@ def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkey
             return await super().stop()
 
     monkeypatch.setattr(session, "SimCluster", Counted)
-    report = session.simulate(SCENARIO, 1, RunPlaces(tmp_path / "run"))
+    report = session.simulate(SCENARIO, 1, RunPaths(tmp_path / "run"))
     assert (report.problems, report.inadequate) == ([], [])
     assert len(removed) == SCENARIO.cluster.nodes and all(count > 0 for count in removed.values()), removed
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.search.swarm.draw import draw
 from tracegen.search.swarm.draw_glitches import SEEDS as GLITCHES
 from tracegen.search.swarm.draw_glitches import draw_with_glitches
@@ -35,7 +35,7 @@ def digests(first: int, last: int, room: Path) -> list[str]:
     found = []
     for seed in range(first, last + 1):
         root = room / str(seed)
-        simulate((draw_with_glitches if seed in GLITCHES else draw)(seed), seed, RunPlaces(root))
+        simulate((draw_with_glitches if seed in GLITCHES else draw)(seed), seed, RunPaths(root))
         found.append(digest(root))
     return found
 

@@ -9,7 +9,7 @@ import pytest
 
 from tracegen.backends.choice import check_backend
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import find
 from tracegen.search.swarm.corners import EVERY, corners, scenario_of
 from tracegen.systems.amberio.sim.session import simulate
@@ -37,9 +37,9 @@ def test_a_run_has_the_limits_that_its_seed_draws_and_leaves_none_behind(seed: i
 
 def test_with_small_limits_a_small_body_has_several_parts(tmp_path: Path) -> None:
     seed = next(seed for seed in count() if PARTS in draw_small(seed))
-    places = RunPlaces(tmp_path / "run")
-    assert simulate(find("transfers-broken-off"), seed, places).problems == []
-    assert re.search(r'"etag":"[0-9a-f]{32}-3"', places.history.read_text())
+    run_paths = RunPaths(tmp_path / "run")
+    assert simulate(find("transfers-broken-off"), seed, run_paths).problems == []
+    assert re.search(r'"etag":"[0-9a-f]{32}-3"', run_paths.history.read_text())
 
 
 def test_real_nodes_refuse_a_scenario_with_small_limits() -> None:

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from impl.tests.waiting import run_in_idle_time
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import Checked, Verdict
 from tracegen.search.soak import soaking
 
@@ -40,16 +40,16 @@ class Runs:
     def monotonic(self) -> float:
         return self.made * RUN_S
 
-    async def carry_out(self, backend: str, scenario: object, seed: int, places: RunPlaces, **_: Any) -> Any:
+    async def execute(self, backend: str, scenario: object, seed: int, run_paths: RunPaths, **_: Any) -> Any:
         self.made += 1
-        places.make()
+        run_paths.make()
         if self.result == "not made":
             raise HarnessError("no engine answers")
         if self.result == "endless":
             await asyncio.Event().wait()
         return SimpleNamespace(inadequate=["nothing bit"] if self.result == "no evidence" else [])
 
-    async def verify(self, places: RunPlaces) -> Checked:
+    async def verify(self, run_paths: RunPaths) -> Checked:
         status: Any = {"accepted": "accepted", "failed": "refused"}.get(self.result, "unchecked")
         return Checked(Verdict(status, problems=["n1 died"] if status == "refused" else []), 0, "", 0.1)
 
@@ -64,7 +64,7 @@ def soaked(monkeypatch: pytest.MonkeyPatch, room: Path, *results: str) -> tuple[
 
 def replace(monkeypatch: pytest.MonkeyPatch, runs: Runs) -> None:
     monkeypatch.setattr(soaking, "time", runs)
-    monkeypatch.setattr(soaking, "carry_out_on", runs.carry_out)
+    monkeypatch.setattr(soaking, "execute_on", runs.execute)
     monkeypatch.setattr(soaking, "verify", runs.verify)
 
 

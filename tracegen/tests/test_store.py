@@ -12,11 +12,11 @@ from tracegen.search.swarm.store_command import try_seeds
 CAUGHT: Final = (
     *("caught-up-cache", "cold-step-on-old", "collect-reused-part", "deletions-lacking-on-no-disk", "floor-of-a-slot"),
     *("floors-on-the-other-disk", "full-disk-keeps-what-follows", "list-merge-cut-unsaid", "memory-not-counted"),
-    *("bad-sector-not-replaced", "reserve-lent", "row-unchecked", "scan-disks-in-service", "walk-ends-at-rotten-row"),
+    *("bad-sector-not-replaced", "reserve-lent", "row-unchecked", "scan-disks-in-service", "walk-ends-at-corrupt-row"),
 )
 FAULTS: Final = (
     *("power cuts", "unanswered commits", "replaced disks", "damaged disks", "wrong configurations"),
-    *("rotten rows", "rotten pages", "DiskFull", "DiskFailed", "RegisterLost", "Overloaded"),
+    *("corrupt rows", "corrupt pages", "DiskFull", "DiskFailed", "RegisterLost", "Overloaded"),
 )
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system
 
@@ -13,16 +13,14 @@ from tracegen.systems.run import Settings, run_system
 @pytest.mark.deep
 def test_amberio_is_accepted_under_kills_and_partitions(tmp_path: Path) -> None:
     settings = Settings(faults=("kill", "partition"), seconds=0, fault_s=0.5, rate_per_s=50)
-    verdict = run_system(load("amberio"), settings, RunPlaces(tmp_path))
+    verdict = run_system(load("amberio"), settings, RunPaths(tmp_path))
     assert (verdict.status, verdict.traces) == ("accepted", "accepted"), verdict
 
 
 @pytest.mark.deep
 def test_a_mutant_that_these_clients_cannot_see_is_refused_by_its_traces(tmp_path: Path) -> None:
     system = load("amberio", {"mutant": "generation-skips"})
-    verdict = run_system(
-        system, Settings(faults=("pause",), seconds=3, fault_s=0.3, rate_per_s=50), RunPlaces(tmp_path)
-    )
+    verdict = run_system(system, Settings(faults=("pause",), seconds=3, fault_s=0.3, rate_per_s=50), RunPaths(tmp_path))
     assert [anomaly.name for anomaly in verdict.anomalies] == ["refused-trace"], verdict
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.command import TOY
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system
@@ -38,8 +38,8 @@ def test_a_correct_history_is_accepted_only_if_the_spec_allows_the_log(guard: st
     (tmp_path / "system.toml").write_text(f'manifest = "toy.toml"\n{(TOY / "system.toml").read_text()}{EVENTS}')
     (tmp_path / "Toy.tla").write_text(SPEC.replace("GUARD", guard))
     (tmp_path / "toy.toml").write_text(MANIFEST)
-    places = RunPlaces(tmp_path / "run")
-    verdict = run_system(load(str(tmp_path)), Settings(faults=["kill"], seconds=0, fault_s=0.3), places)
+    run_paths = RunPaths(tmp_path / "run")
+    verdict = run_system(load(str(tmp_path)), Settings(faults=["kill"], seconds=0, fault_s=0.3), run_paths)
     assert (verdict.status, verdict.traces, verdict.reasons) == (status, status, [])
     assert verdict.events > 1
-    assert (guard in places.html.read_text()) == (status == "refused")
+    assert (guard in run_paths.html.read_text()) == (status == "refused")

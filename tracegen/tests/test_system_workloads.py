@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from checker.history import read_history
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Call, Client, Node, Refused, System
 from tracegen.systems import load, workloads
 from tracegen.systems.control import Control
@@ -104,7 +104,7 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def judged(store: Store, run: Path, clients: int = 4) -> SystemVerdict:
     settings = Settings(workload=store.name, seconds=0, fault_s=0, rate_per_s=2000, clients=clients)
-    return run_system(store, settings, RunPlaces(run))
+    return run_system(store, settings, RunPaths(run))
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)

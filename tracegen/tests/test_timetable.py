@@ -41,7 +41,7 @@ class SlowCluster:
     def state(self, node: str) -> NodeState:
         return "gone" if node in self._gone else "running"
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
         return Crossing("broken" if asyncio.get_running_loop().time() >= self._breaks_at_s else "answered", 1.0)
 
 

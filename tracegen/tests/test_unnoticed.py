@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.search.swarm.hunt import hunt
 from tracegen.search.swarm.patience import EVERY, hanging
@@ -46,6 +46,6 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
 
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = EVERY - 1
-    assert simulate(hanging(seed), seed, RunPlaces(tmp_path / "honest")).problems == []
+    assert simulate(hanging(seed), seed, RunPaths(tmp_path / "honest")).problems == []
     found = hunt("part-waits-for-all", [seed], tmp_path)
     assert found.by == ("run",) and "which no fault had hit" in found.why

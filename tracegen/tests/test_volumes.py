@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from checker.verify import Options, verify
 from tracegen.cli.main import app
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.search.swarm.volumes_command import MUTANTS
 from tracegen.systems.amberio.targets.volumes import simulate_volume
@@ -20,7 +20,7 @@ def test_a_mutant_fits_the_source(name: str) -> None:
 
 @pytest.mark.deep
 def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
-    one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
+    one, other = (RunPaths(tmp_path / name) for name in ("one", "other"))
     outcome = simulate_volume(3, one)
     assert outcome == simulate_volume(3, other) and one.history.read_bytes() == other.history.read_bytes()
     verdict = verify(one.root, Options(jvms=1))

@@ -13,7 +13,7 @@ from checker.trace.load import load
 from checker.trace.order import linear_extension
 from checker.trace.split import by_key
 from tracegen.core import scenario as scenarios
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events, register
 from tracegen.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
@@ -27,21 +27,21 @@ EVENTS_MAX = 120
 
 
 @pytest.fixture(scope="module")
-def runs(tmp_path_factory: pytest.TempPathFactory, is_small: bool) -> list[RunPlaces]:
+def runs(tmp_path_factory: pytest.TempPathFactory, is_small: bool) -> list[RunPaths]:
     """Simulated runs with kills, restarts and a partition."""
     made = []
     for name in ("rolling-restarts", "kill-one", "minority-partition")[: 1 if is_small else None]:
         scenario = scenarios.find(name)
-        places = RunPlaces(tmp_path_factory.mktemp(name))
-        simulate(replace(scenario, workload=replace(scenario.workload, think_ms=40.0)), 5, places)
-        made.append(places)
+        run_paths = RunPaths(tmp_path_factory.mktemp(name))
+        simulate(replace(scenario, workload=replace(scenario.workload, think_ms=40.0)), 5, run_paths)
+        made.append(run_paths)
     return made
 
 
-def test_what_a_cluster_did_is_accepted(runs: list[RunPlaces]) -> None:
-    for places in runs:
-        assert register.check(places.traces) == []
-        kinds = {type(line) for lines in events.load(places.traces).values() for line in lines}
+def test_what_a_cluster_did_is_accepted(runs: list[RunPaths]) -> None:
+    for run_paths in runs:
+        assert register.check(run_paths.traces) == []
+        kinds = {type(line) for lines in events.load(run_paths.traces).values() for line in lines}
         assert kinds >= {events.Claim, events.Propose, events.Promise, events.Accept, events.Read, events.Acknowledge}
 
 
@@ -69,7 +69,7 @@ def asked_twice(honest: list[list[Line]]) -> list[Line]:
     return [*story[: place + 1], dict(story[place]), *story[place + 1 :]]
 
 
-def test_what_it_refuses_tlc_refuses_at_the_same_event_and_only_that(runs: list[RunPlaces], tmp_path: Path) -> None:
+def test_what_it_refuses_tlc_refuses_at_the_same_event_and_only_that(runs: list[RunPaths], tmp_path: Path) -> None:
     draw = random.Random("corruption")
     honest = stories(runs[0].root, EVENTS_MAX)
     composed = ComposedRun(NODES)

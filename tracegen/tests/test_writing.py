@@ -63,7 +63,7 @@ ARCHIVES = st.one_of(
         st.sampled_from(("write_back", "write_through")),
         rules=st.lists(st.builds(ModeRule, st.just("a"), st.sampled_from(MODES)), max_size=2).map(tuple),
         evict_above_bytes=st.integers(0, 99),
-        request_life_s=st.floats(1, 9),
+        request_lifetime_s=st.floats(1, 9),
         settings=st.dictionaries(st.sampled_from(("a", "b_1")), st.sampled_from((1, 2.5, True, "x")), max_size=2),
     ),
 )

@@ -42,10 +42,10 @@ from typing import Final
 from checker.history.amberio import clients, lists, makers, pages, preconditions, requests, scans, served, versions
 from checker.history.amberio.forgetting import NOTHING, Forgotten, forgotten, understood
 from checker.history.amberio.generations import Known
-from checker.history.amberio.operations import Operation, read_operations
 from checker.history.amberio.order import Order
 from checker.history.amberio.rewrites import rewrites
 from checker.history.amberio.traced import Served
+from checker.operations import Operation, read_operations
 from checker.run_file import RunFile
 from checker.trace.manifest import Answers
 from checker.verdict import HistoryFault

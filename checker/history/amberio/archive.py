@@ -1,9 +1,9 @@
 """Compares the writes that reached the archive with those that the nodes' traces claim to have sent.
 
 Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
-unless the bytes were the same as those that the node had seen. And each `Doubt`, which reports that the archive has
-lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong.
-An object that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
+unless the bytes were the same as those that the node had seen. And each `Invalidate`, which reports that the archive
+has lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong. An object
+that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
 """
 
 from collections import defaultdict
@@ -14,13 +14,13 @@ from typing import Final
 
 import msgspec
 
-from checker.history.amberio.operations import read_lines
 from checker.history.amberio.traced import lines_of
+from checker.operations import read_lines
 from checker.run_file import ArchiveKeys
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
-_KINDS: Final = ("Ship", "Shipped", "Look", "Doubt", "Settle")
+_KINDS: Final = ("Ship", "Shipped", "Probe", "Invalidate", "Finalize")
 
 
 class Arrival(msgspec.Struct, frozen=True):
@@ -79,7 +79,7 @@ def accusations(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys:
     for each in events:
         if each.event == "Ship":
             ships[each.path].append(each)
-        elif each.event == "Doubt" and each.path.startswith(keys.paths):
+        elif each.event == "Invalidate" and each.path.startswith(keys.paths):
             doubts[each.path].append(each)
         elif each.deleted:
             deletions[each.path].add(each.generation)

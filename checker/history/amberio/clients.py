@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.verdict import HistoryFault
 
 READS: Final = frozenset(("get", "list", "list_versions"))
@@ -31,7 +31,7 @@ def check(operations: Iterable[Operation]) -> list[HistoryFault]:
                 faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
         faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
         if operation.outcome == "ok":
-            faults += _check_answer(operation)
+            faults += _check_response(operation)
         if operation.generation == 0 and operation.deleted:
             faults.append(_fault(operation, "its answer reports the deletion of a path that was never written"))
         if operation.kind == "get" and operation.condition != "none":
@@ -73,7 +73,7 @@ def _check_outcome(read: Operation) -> Iterator[HistoryFault]:
         yield _fault(read, "it failed, but has an answer")
 
 
-def _check_answer(operation: Operation) -> Iterator[HistoryFault]:
+def _check_response(operation: Operation) -> Iterator[HistoryFault]:
     """The other rules go by generations and entries, so a success without them would escape them all."""
     result = operation.generation, operation.paths, operation.listed, operation.versions
     if all(each is None for each in result) and operation.status != RANGE_NOT_SATISFIABLE:

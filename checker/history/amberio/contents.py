@@ -7,8 +7,8 @@ null version.
 from collections.abc import Collection, Iterator, Sequence
 
 from checker.history.amberio.generations import NULL_VERSION
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import Served, TracedEvent
+from checker.operations import Operation
 
 
 def check(served: Served, operations: Sequence[Operation]) -> Iterator[tuple[Operation, str]]:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 
 COLLECT: Final = b'"event":"Collect"'
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from checker.history.amberio.forgetting import NOTHING, Forgotten
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.verdict import HistoryFault
 
 PRECONDITION_FAILED: Final = 412

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from checker.history.amberio.generations import NULL_VERSION, Content, Generation, Known, Sighting
-from checker.history.amberio.operations import ListedVersion, Operation
 from checker.history.amberio.order import Order
 from checker.history.amberio.preconditions import is_live
+from checker.operations import ListedVersion, Operation
 
 Judged = Mapping[str, Order]
 

@@ -16,8 +16,8 @@ from checker.history.amberio.generations import (
     content_of,
     returned_us,
 )
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.order import Order
+from checker.operations import Operation
 
 HOLD_ON_OBJECTS_ONLY: Final = frozenset({"exists", "etag_is", "generation_is"})
 """A delete with one of these conditions made the generation in its answer, unless it is the one that it found."""

@@ -13,8 +13,8 @@ from checker import history as consistency
 from checker.errors import CannotCheck
 from checker.history import amberio, blocks
 from checker.history.amberio import archive
-from checker.history.amberio.operations import HISTORY, read_history, read_operations
 from checker.history.catalog import model_names
+from checker.operations import HISTORY, read_history, read_operations
 from checker.run_file import RunFile, contradictions
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest

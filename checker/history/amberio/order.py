@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from checker.history.amberio.generations import AFTER_ALL, Generation, Known, returned_us
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 
 LAST_LOOK: Final = "final-"
 """Prefix of the clients that read everything once the cluster has healed."""

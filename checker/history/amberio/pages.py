@@ -14,8 +14,8 @@ from itertools import groupby, pairwise
 from operator import attrgetter
 
 from checker.history.amberio.generations import NULL_VERSION
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import Item, Page, Served
+from checker.operations import Operation
 from checker.verdict import HistoryFault
 
 Span = tuple[int, int]
@@ -53,7 +53,7 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
 def check_sources(served: Served) -> Iterator[HistoryFault]:
     """A page needs as many answers as a write does, and one from each set of replicas that may have taken a write.
 
-    An only copy may skip rotten rows, and traces no answer.
+    An only copy may skip corrupt rows, and traces no answer.
     """
     needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)
     for (node, _), own in served.pages.items() if needed > 1 else ():

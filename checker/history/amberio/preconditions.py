@@ -1,8 +1,8 @@
 """Preconditions: each must hold on the generation before, and a refusal must be justified by what it may have found."""
 
 from checker.history.amberio.generations import NEVER_WRITTEN, Generation, Known
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.order import Order
+from checker.operations import Operation
 
 
 def check(order: Order) -> None:

@@ -6,8 +6,8 @@ what only the node knows.
 
 from collections.abc import Iterator, Sequence
 
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import DECIDED, OPERATIONS, Served, TracedEvent, unserved
+from checker.operations import Operation
 from checker.run_file import ArchiveKeys
 from checker.trace.manifest import Answers
 from checker.verdict import HistoryFault

@@ -7,8 +7,8 @@ again, unchanged, to have its body on the disks. That makes a generation, as cha
 from collections import defaultdict
 from collections.abc import Iterable
 
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import Served, TracedEvent
+from checker.operations import Operation
 
 CLIENT = "node"
 

@@ -219,8 +219,8 @@ def _in_order(
             moments[number].append((commit, True, place))
     for number, own in moments.items():
         disk = disks[number]
-        for _, is_answer, place in sorted(own):
-            if is_answer:
+        for _, is_response, place in sorted(own):
+            if is_response:
                 shown[place] += disk.shown(answers[place])
                 continue
             step = lines[place]

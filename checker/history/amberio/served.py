@@ -28,8 +28,8 @@ from typing import Final
 
 from checker.history.amberio import contents, pages
 from checker.history.amberio.generations import NULL_VERSION, PRECONDITION_FAILED
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.traced import DECIDED, OPERATIONS, Acknowledged, Served, TracedEvent, unserved
+from checker.operations import Operation
 from checker.trace.manifest import Answers
 from checker.verdict import HistoryFault
 

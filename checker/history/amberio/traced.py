@@ -15,7 +15,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.trace.manifest import Answers
 from checker.verdict import HistoryFault
 

@@ -7,8 +7,8 @@ version has no such name: writes replace it, and it may come back, so only the t
 from bisect import bisect_right
 
 from checker.history.amberio.generations import NULL_VERSION, Sighting, returned_us
-from checker.history.amberio.operations import Operation
 from checker.history.amberio.order import Order
+from checker.operations import Operation
 
 At = dict[int, tuple[int, Operation]]
 """For each version a generation, and the operation whose answer showed it."""

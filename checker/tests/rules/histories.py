@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from checker import history as consistency
-from checker.history.amberio.operations import Operation
+from checker.operations import Operation
 from checker.tests import test_history as plain
 from checker.tests import test_history_versions as versions
 from checker.tests.honest_register import PATH, sha256_of

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from checker.history.amberio.operations import ListedVersion, Operation
+from checker.operations import ListedVersion, Operation
 from checker.run_file import ArchiveKeys, RunFile
 from checker.tests.honest_register import PATH, etag_of
 from checker.tests.rules.records import Line, Records
@@ -65,7 +65,7 @@ TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
 FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9, request="f")
 NAMED = replace(W1, is_id_traced=False, request="w")
 THROUGH = RunFile(archive=ArchiveKeys("", "", {"": "write_back", "a/": "write_through"}))
-ARCHIVED = {"event": "Answer", "path": PATH, "generation": 1}
+ARCHIVED = {"event": "Respond", "path": PATH, "generation": 1}
 NEWER = accept(2, PATH) | {"deleted": True, "versions": []}
 FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")
 FINAL = RunFile(final_readers=["r"])

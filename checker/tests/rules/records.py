@@ -11,7 +11,7 @@ import msgspec
 from checker import history
 from checker.history.amberio import models
 from checker.history.amberio.archive import RECORD, Arrival
-from checker.history.amberio.operations import HISTORY, Operation
+from checker.operations import HISTORY, Operation
 from checker.run_file import RunFile
 from checker.tests.test_history import REGISTER
 from checker.trace.load import TraceFile, Traces

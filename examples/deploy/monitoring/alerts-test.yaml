@@ -79,9 +79,9 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'amberio_background_errors_total{task="a"}', values: 0x59 0+60x60}
-      - {series: 'amberio_background_looks_total{task="a"}', values: 5x120}
+      - {series: 'amberio_background_passes_total{task="a"}', values: 5x120}
       - {series: 'amberio_background_errors_total{task="b"}', values: 0+1x120}
-      - {series: 'amberio_background_looks_total{task="b"}', values: 0+1x120}
+      - {series: 'amberio_background_passes_total{task="b"}', values: 0+1x120}
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioBackgroundTaskFailing"}', value: 1}]}
@@ -118,8 +118,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'amberio_parts_rotten_total', values: 3x120}
-      - {series: 'amberio_rotten_rows_total', values: 0x99 1x20}
+      - {series: 'amberio_parts_corrupt_total', values: 3x120}
+      - {series: 'amberio_corrupt_rows_total', values: 0x99 1x20}
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioCorruptionFound"}', value: 1}]}
@@ -154,7 +154,7 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'amberio_set_aside', values: 0x59 2x60}
+      - {series: 'amberio_quarantined', values: 0x59 2x60}
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveRefusesObjects"}', value: 1}]}

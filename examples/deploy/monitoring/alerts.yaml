@@ -87,7 +87,7 @@ groups:
       - alert: AmberioBackgroundTaskFailing
         expr: >-
           increase(amberio_background_errors_total[2h]) > 1
-          and increase(amberio_background_looks_total[2h]) == 0
+          and increase(amberio_background_passes_total[2h]) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -128,7 +128,7 @@ groups:
           description: Look for a failing disk, or for another program that uses it.
 
       - alert: AmberioCorruptionFound
-        expr: increase(amberio_parts_rotten_total[1h]) > 0 or increase(amberio_rotten_rows_total[1h]) > 0
+        expr: increase(amberio_parts_corrupt_total[1h]) > 0 or increase(amberio_corrupt_rows_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has read corrupt data from a disk."
@@ -164,10 +164,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the archive."
-          description: At archive.lag_s_max, writes are refused. Check the bandwidth and archive.ships_at_once.
+          description: At archive.lag_s_max, writes are refused. Check the bandwidth and archive.ship_concurrency.
 
       - alert: AmberioArchiveRefusesObjects
-        expr: amberio_set_aside > 0
+        expr: amberio_quarantined > 0
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -103,7 +103,7 @@ class AccountStore:
         Raises LimitExceeded, and the errors of writes.
         """
         account, body, path = found.account, found.body, START + account_id(found.account.name)
-        _check_room(found, changes)
+        _check_free_space(found, changes)
         journal = msgspec.json.encode(found.journal | changes)
         if body is None or len(journal) > JOURNAL_BYTES_MAX:
             body, journal = await self._node.store(path, Snapshot(account.changed(changes))), b"{}"
@@ -139,7 +139,7 @@ class AccountStore:
         return b"".join([bytes(piece) async for piece in self._node.body(path, head, 0, head.size_bytes)])
 
 
-def _check_room(found: Revision, changes: Changes) -> None:
+def _check_free_space(found: Revision, changes: Changes) -> None:
     if found.body is None or found.body.size_bytes <= ACCOUNT_BYTES_MAX:
         return
     before = {place: found.account.records.get(place) for place in changes}

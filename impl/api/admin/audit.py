@@ -10,7 +10,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
-from impl.api.http.exchange import Answer, ErrorBody, Request
+from impl.api.http.exchange import ErrorBody, Request, Response
 from impl.cluster.secret import PROOF
 from impl.environment import Clock
 from impl.services.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind, newest
@@ -74,7 +74,7 @@ class AuditAdmin:
         """The newest audit events of one node."""
         return await self._log.find(asked)
 
-    async def record(self, kind: Kind, operation: str, request: Request, answer: Answer) -> None:
+    async def record(self, kind: Kind, operation: str, request: Request, answer: Response) -> None:
         """Record a request before it is answered, unless it certainly had no effect and was no denial."""
         headers = dict(answer.headers)
         if kind == "denial":
@@ -109,7 +109,7 @@ def _may_have_happened(status: int, outcome: str | None) -> bool:
     return outcome == "unknown" or (outcome is None and status in (500, 503))
 
 
-def _code_in(answer: Answer) -> str:
+def _code_in(answer: Response) -> str:
     if answer.status >= 400 and isinstance(answer.body, bytes):
         with suppress(msgspec.DecodeError):
             return msgspec.json.decode(answer.body, type=ErrorBody).error.code

@@ -12,7 +12,7 @@ from impl.api.admin.endpoints import NO_STORE, endpoint
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.relay import OfNode, Relay
 from impl.api.admin.reports import ClusterStatus, Moving, NodeReport, NodeStatus, count_slots, status_of
-from impl.api.http.exchange import UNKNOWN_LENGTH, Answer
+from impl.api.http.exchange import UNKNOWN_LENGTH, Response
 from impl.environment import Clock
 from impl.model import ReplicaSet
 from impl.node.interface import Node
@@ -68,10 +68,10 @@ class ClusterAdmin:
         )
 
     @endpoint("GET", "/cluster/events", "WatchCluster", needs=("admin:GetCluster",))
-    async def watch(self) -> Answer:
+    async def watch(self) -> Response:
         """The status of the cluster every two seconds, for half a minute, as server-sent events."""
         headers = (("Content-Type", "text/event-stream"), NO_STORE, ("x-accel-buffering", "no"))
-        return Answer(200, headers, self._events(), UNKNOWN_LENGTH)
+        return Response(200, headers, self._events(), UNKNOWN_LENGTH)
 
     async def _events(self) -> AsyncIterator[bytes]:
         for _ in range(EVENTS_MAX):
@@ -88,7 +88,7 @@ class ClusterAdmin:
             return self._event
 
     async def _moving(self) -> dict[str, Moving]:
-        if self._node.membership().is_settled:
+        if self._node.membership().is_finalized:
             return {}
         progress, now = await self._ask_progress(), self._node.membership()
         found = {}

@@ -1,4 +1,7 @@
-"""Reports of durability (docs/operate/membership.md): the ledger's pass over all registers, the log tier, and the keys."""
+"""Reports of durability: the ledger's pass over all registers, the log tier, and the keys.
+
+See docs/operate/membership.md.
+"""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

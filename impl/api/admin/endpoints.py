@@ -5,7 +5,7 @@
         async def put_quota(self, asked: NewQuota) -> Quota: ...
 
 `asked` is one struct, filled from the URL's path, its query and the JSON body; leave it out if there is no input. A
-parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Answer`. An operation with
+parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Response`. An operation with
 `{node}` in its path runs on that node (`relay.py`).
 """
 
@@ -20,7 +20,7 @@ from urllib.parse import unquote
 import msgspec
 
 from impl.api import arguments
-from impl.api.http.exchange import Answer, Request, Right, json_answer, read_body
+from impl.api.http.exchange import Request, Response, Right, json_response, read_body
 from impl.errors import InvalidArgument
 from impl.request_scope import reserve_decoded
 
@@ -66,14 +66,14 @@ class Endpoint:
         is_on_bucket = any(action.startswith("s3:") for action in self.needs)
         return Right(self.needs, self._in_path(request)["bucket"] if is_on_bucket else "")
 
-    async def handle(self, run: Callable[..., Awaitable[object]], request: Request) -> Answer:
+    async def handle(self, run: Callable[..., Awaitable[object]], request: Request) -> Response:
         """Answer with `run`, which stands for the bound function. Raises InvalidArgument if the input does not fit."""
         given: dict[str, object] = {"request": request} if "request" in self.types else {}
         if "asked" in self.types:
             given["asked"] = await self._asked(request)
             request.details = _without_texts(given["asked"])
         result = await run(**given)
-        return result if isinstance(result, Answer) else json_answer(200, result, (NO_STORE,))
+        return result if isinstance(result, Response) else json_response(200, result, (NO_STORE,))
 
     async def _asked(self, request: Request) -> object:
         body = await read_body(request, BODY_BYTES_MAX if request.identity.root else BODY_BYTES_MAX // 32)

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from impl.api.admin.endpoints import PREFIX, Endpoint
-from impl.api.http.exchange import Answer, ErrorBody
+from impl.api.http.exchange import ErrorBody, Response
 
 Schema = dict[str, Any]
 
@@ -24,8 +24,8 @@ _SECURITY: Final = {
 
 def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
     """The document, as values that JSON can hold."""
-    named = (each.types.get(name, Answer) for each in endpoints for name in ("asked", "return"))
-    types = [kind for kind in dict.fromkeys((ErrorBody, *named)) if kind is not Answer]
+    named = (each.types.get(name, Response) for each in endpoints for name in ("asked", "return"))
+    types = [kind for kind in dict.fromkeys((ErrorBody, *named)) if kind is not Response]
     references, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     schemas = dict(zip(types, references, strict=True))
     paths: dict[str, dict[str, Schema]] = {}

@@ -10,7 +10,7 @@ from impl.api.admin.audit import AuditAdmin, kind_of_write
 from impl.api.admin.limits import LimitsAdmin, subjects_of
 from impl.api.console.sandbox import sandboxed
 from impl.api.guard import ADMIN
-from impl.api.http.exchange import Answer, Operation, Request, answer_to
+from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import Route
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
@@ -44,9 +44,9 @@ class Oversight:
         writes = method not in _READS
         needs_sandbox = self._has_console and method == "GET"
 
-        async def handle(request: Request) -> Answer:
+        async def handle(request: Request) -> Response:
             request.admit = admit
-            answer = await answer_to(request, inner)
+            answer = await respond_to(request, inner)
             if limiter.limits and not is_admin and answer.status != 503:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
             name = request.operation or inner.name
@@ -65,6 +65,6 @@ class Oversight:
             self._limits.admit(identity)
 
 
-def _body_bytes(request: Request, answer: Answer) -> int:
+def _body_bytes(request: Request, answer: Response) -> int:
     received = len(request.body) if isinstance(request.body, bytes) else request.body.received_bytes
     return received + (0 if request.method == "HEAD" else answer.length)

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 import msgspec
 
-from impl.api.http.exchange import Answer, Operation, Request, json_answer
+from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.internal import PREFIX
 from impl.api.nodes_only import NodesOnly
@@ -99,9 +99,9 @@ class Relay:
     def routes(self, door: NodesOnly) -> Sequence[Route]:
         """The route at which other nodes call."""
 
-        async def handle(request: Request) -> Answer:
+        async def handle(request: Request) -> Response:
             assert isinstance(request.body, bytes)
-            return door.proved(request, json_answer(200, await self._reply(request.body)))
+            return door.proved(request, json_response(200, await self._reply(request.body)))
 
         return (Route(RELAY, {"POST": Operation("internal_admin", door.guarded(handle))}),)
 

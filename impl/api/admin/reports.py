@@ -35,12 +35,12 @@ class Traffic(msgspec.Struct):
 
 
 class ArchiveLag(msgspec.Struct, frozen=True):
-    """What waits for the archive, and for how long. The archive refuses `set_aside` objects."""
+    """What waits for the archive, and for how long. The archive refuses `quarantined` objects."""
 
     pending: int
     pending_bytes: int
     oldest_s: float
-    set_aside: int
+    quarantined: int
     trouble: str | None
 
 

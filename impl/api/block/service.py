@@ -36,16 +36,14 @@ class VolumeService(registry.Collector):
         self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: Trace | None = None
     ) -> None:
         self._node = node
-        self._backing = Backing(
-            NodeStore(node, clock, random, settings.patience_s), random, settings.cache_bytes, trace
-        )
+        self._backing = Backing(NodeStore(node, clock, random, settings.timeout_s), random, settings.cache_bytes, trace)
         catalog = Catalog(self._backing, clock)
         self.gateway = Gateway(catalog, Holder(node.node_id, node.incarnation), self._is_alive)
         self.operations = Operations(self.gateway)
         self.collector = Collector(catalog)
         self.tasks = (
-            BackgroundTask("volumes", self.gateway.look, every(clock, LOOK_EVERY_S), rests_first=True),
-            BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), rests_first=True),
+            BackgroundTask("volumes", self.gateway.look, every(clock, LOOK_EVERY_S), waits_first=True),
+            BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), waits_first=True),
         )
 
     def collect(self) -> Iterator[Metric]:
@@ -79,13 +77,13 @@ class VolumeService(registry.Collector):
 
 
 class NodeStore:
-    """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `patience_s`."""
+    """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `timeout_s`."""
 
-    def __init__(self, node: ObjectNode, clock: Clock, random: Random, patience_s: float) -> None:
+    def __init__(self, node: ObjectNode, clock: Clock, random: Random, timeout_s: float) -> None:
         self._node = node
         self._clock = clock
         self._random = random
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
 
     async def get(self, path: str, known: Found | None = None) -> Found | None:
         return await self._patiently(partial(self._get, path, known))
@@ -127,7 +125,7 @@ class NodeStore:
         return written.outcome != "refused"
 
     async def _patiently(self, attempt: Callable[[], Awaitable[Result]]) -> Result:
-        end_s = self._clock.monotonic_s() + self._patience_s
+        end_s = self._clock.monotonic_s() + self._timeout_s
         while True:
             try:
                 return await attempt()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import xxhash
 
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.environment import Clock, Random
 from impl.errors import NoSuchRoute
@@ -62,24 +62,24 @@ class ConsoleApi:
             Route(PREFIX + "(?:/[a-z]*)?", {"GET": Operation("console_page", self.page)}),
         )
 
-    async def page(self, request: Request) -> Answer:
+    async def page(self, request: Request) -> Response:
         """A page. It has this node's time, so that a browser with a wrong clock can sign."""
         name = request.path.removeprefix(PREFIX).lstrip("/")
         if name not in PAGES:
-            return Answer(302, (("Location", f"{PREFIX}/cluster"),))
+            return Response(302, (("Location", f"{PREFIX}/cluster"),))
         nonce = self._random.token()
         values = {"page": name, "pages": PAGES, "nonce": nonce, "region": self._region, "now_ms": self._clock.now_ms()}
         body = _templates().get_template(f"{name}.html").render(values).encode()
-        return Answer(200, (*_PAGE_HEADERS, ("Content-Security-Policy", POLICY.format(nonce=nonce))), body, len(body))
+        return Response(200, (*_PAGE_HEADERS, ("Content-Security-Policy", POLICY.format(nonce=nonce))), body, len(body))
 
-    async def file(self, request: Request) -> Answer:
+    async def file(self, request: Request) -> Response:
         """A script, style sheet or image."""
         name = request.path.removeprefix(f"{PREFIX}/")
         if (body := _files().get(name)) is None:
             raise NoSuchRoute(f"the console has no file {name[:100]!r}")
         etag = f'"{xxhash.xxh3_64_hexdigest(body)}"'
         headers = (("Content-Type", _TYPES[Path(name).suffix]), ("ETag", etag), ("Cache-Control", "no-cache"))
-        return Answer(304) if request.header(b"if-none-match") == etag else Answer(200, headers, body, len(body))
+        return Response(304) if request.header(b"if-none-match") == etag else Response(200, headers, body, len(body))
 
 
 @cache

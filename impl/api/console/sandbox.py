@@ -8,7 +8,7 @@ This depends on nothing in the request, so no cache can hand a browser an answer
 import re
 from typing import Final
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.memoize import memoize
 
 SANDBOX: Final = (
@@ -22,14 +22,14 @@ _PASSIVE: Final = re.compile(
 """Types that browsers neither run nor sniff as one that they run. Their viewers of PDF and video fail in a sandbox."""
 
 
-def sandboxed(answer: Answer) -> Answer:
+def sandboxed(answer: Response) -> Response:
     """The answer, in a sandbox unless it is certain to be passive."""
     for name, value in answer.headers:
         if name == "Content-Type" and _is_passive(value):
             return answer
     if answer.status == 304:  # the cached answer keeps its own policy
         return answer
-    return Answer(answer.status, (*answer.headers, SANDBOX), answer.body, answer.length)
+    return Response(answer.status, (*answer.headers, SANDBOX), answer.body, answer.length)
 
 
 @memoize()

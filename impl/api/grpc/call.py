@@ -69,7 +69,7 @@ class Call:
         self._has_place = True
         self.relay.count_calls(1)
         self._places.begin(self)
-        if not self._places.has_room_for(self):
+        if not self._places.has_space_for(self):
             raise Overloaded("too many gRPC calls at once at this node; try again, or use another one")
 
     def leave(self) -> None:

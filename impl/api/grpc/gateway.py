@@ -16,7 +16,7 @@ from impl.api.grpc.call import USER_METADATA, Call
 from impl.api.grpc.statuses import Refused
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import Answer, Request, answer_to
+from impl.api.http.exchange import Request, Response, respond_to
 from impl.api.http.routes import Route
 from impl.api.s3.wire.metadata import header_text
 from impl.api.s3.wire.names import check_bucket_name, check_key
@@ -47,7 +47,7 @@ class S3Request(msgspec.Struct, frozen=True):
 class Reply:
     """A successful answer. `headers` have lower-case names."""
 
-    def __init__(self, request: Request, answer: Answer) -> None:
+    def __init__(self, request: Request, answer: Response) -> None:
         self.status = answer.status
         self.length = answer.length
         self.written = request.written
@@ -92,7 +92,7 @@ class Gateway:
         """The answer, whose body can be read within the context. Raises Refused, or AmberioError for bad arguments."""
         request, operation = self._request(call, wanted), self._s3.operations[wanted.method]
         began_s = self._edge.clock.monotonic_s()
-        reply = Reply(request, await answer_to(request, operation))
+        reply = Reply(request, await respond_to(request, operation))
         try:
             if reply.status >= 400:
                 error = fromstring(await reply.read())

@@ -25,7 +25,7 @@ Fields = dict[str, Any]
 """The fields of a message to send."""
 
 PAGE_MAX: Final = 1000
-HEADS_AT_ONCE: Final = 16
+HEAD_CONCURRENCY: Final = 16
 RESPONSE_COPIES: Final = 4
 """While a message is sent, its data exists as bytes, as a field, encoded, and in grpcio."""
 METADATA_BYTES: Final = 2048
@@ -136,8 +136,8 @@ class ObjectStore:
         await reserve(
             "response", RESPONSE_COPIES * (reply.length + len(objects) * METADATA_BYTES * (not message.brief))
         )
-        for start in range(0, 0 if message.brief else len(objects), HEADS_AT_ONCE):
-            batch = objects[start : start + HEADS_AT_ONCE]
+        for start in range(0, 0 if message.brief else len(objects), HEAD_CONCURRENCY):
+            batch = objects[start : start + HEAD_CONCURRENCY]
             await asyncio.gather(*(self._add_metadata(call, message.bucket, listed) for listed in batch))
         await call.reply(
             objects=objects,

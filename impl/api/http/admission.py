@@ -51,14 +51,14 @@ class Admission(Generic[Connected]):
     def admit(self, client: Connected) -> bool:
         """Register a new connection. False if there is no room: it may then send vital requests only."""
         address = network_of(client.source_ip)
-        has_room = self._has_room(address)
-        if not has_room:
+        has_free_space = self._has_free_space(address)
+        if not has_free_space:
             if len(self._reserved) >= RESERVED_MAX:
                 self._end_oldest(self._reserved, 1)
             self._reserved[client] = None
         self._open[client] = address
         self._of_address[address] = self._of_address.get(address, 0) + 1
-        return has_room
+        return has_free_space
 
     def leave(self, client: Connected) -> None:
         """Remove a connection that was closed, or that no longer belongs to a client."""
@@ -70,7 +70,7 @@ class Admission(Generic[Connected]):
         if not self._of_address[address]:
             del self._of_address[address]
 
-    def _has_room(self, address: str) -> bool:
+    def _has_free_space(self, address: str) -> bool:
         """Is there room for one more, after closing idle connections if necessary?"""
         if self._of_address.get(address, 0) >= self._per_address_max:
             of_address = (

@@ -15,7 +15,7 @@ import structlog
 from impl.api.http.admission import network_of
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import UNKNOWN_LENGTH, Answer, BodyPieces, Operation, Request, answer_to, tls_version_of
+from impl.api.http.exchange import UNKNOWN_LENGTH, BodyPieces, Operation, Request, Response, respond_to, tls_version_of
 from impl.api.http.pace import Pace
 from impl.api.http.parse import RequestReader
 from impl.api.http.render import head_bytes
@@ -308,12 +308,12 @@ class Connection(asyncio.Protocol):
         if not self._is_admitted:
             request.refusal = Overloaded("too many connections to this node; try again, or use another one")
             request.keep_alive = False
-        elif not self._edge.requests.has_room_for(self):
+        elif not self._edge.requests.has_space_for(self):
             request.refusal = Overloaded("too many requests at once at this node; try again, or use another one")
 
     async def _serve(self, request: Request, operation: Operation) -> None:
         """Serve a request directly, without a Tornado handler."""
-        answer = self.within_budget(request, await answer_to(request, operation))
+        answer = self.within_budget(request, await respond_to(request, operation))
         if self._edge.gathers and isinstance(answer.body, bytes):
             await asyncio.sleep(0)
         self._task = None
@@ -326,12 +326,12 @@ class Connection(asyncio.Protocol):
 
     # -- answering: used by the direct path and by the Tornado seam
 
-    def within_budget(self, request: Request, answer: Answer) -> Answer:
+    def within_budget(self, request: Request, answer: Response) -> Response:
         """The answer to send. A large document counts until the client has read it, or is replaced by an error."""
         if not isinstance(answer.body, bytes) or len(answer.body) <= FREE_BYTES or request.method == "HEAD":
             return answer
         if self._scope.keep_only(len(answer.body)):
-            return Answer(answer.status, answer.headers, _in_pieces(answer.body), answer.length)
+            return Response(answer.status, answer.headers, _in_pieces(answer.body), answer.length)
         error = Overloaded if request.method == "GET" else OutcomeUnknown
         return self._edge.refusal(request, error("this client has too many unread responses; read those first"))
 

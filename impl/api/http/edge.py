@@ -9,7 +9,7 @@ import structlog
 
 from impl.api.http.admission import Admission, Client
 from impl.api.http.body import Unread
-from impl.api.http.exchange import Answer, Operation, Request, error_answer
+from impl.api.http.exchange import Operation, Request, Response, error_response
 from impl.api.http.in_progress import InProgress
 from impl.api.http.limits import HttpLimits
 from impl.api.http.proxies import TrustedProxies
@@ -54,14 +54,14 @@ class OpenConnection(Client, Protocol):
 
 
 Hot = Callable[[Request], Operation | None]
-Refusal = Callable[[Request, AmberioError], Answer]
+Refusal = Callable[[Request, AmberioError], Response]
 Upgrade = Callable[[Request, "asyncio.Transport", bytes], None]
 TakeOver = Callable[["asyncio.Transport", str, bytes], None]
 
 
-def refusal_in_json(request: Request, error: AmberioError) -> Answer:
+def refusal_in_json(request: Request, error: AmberioError) -> Response:
     """The default format of errors."""
-    return error_answer(error, request.request_id)
+    return error_response(error, request.request_id)
 
 
 class Edge:

@@ -1,6 +1,6 @@
 """Requests and answers, as shared by both paths through the HTTP layer.
 
-`answer_to` alone decides an answer. The direct path and the Tornado handlers only render it, so they cannot differ.
+`respond_to` alone decides an answer. The direct path and the Tornado handlers only render it, so they cannot differ.
 """
 
 import asyncio
@@ -138,7 +138,7 @@ class Request:
         return None if value is None else value.decode("latin-1")
 
 
-class Answer(msgspec.Struct, frozen=True):
+class Response(msgspec.Struct, frozen=True):
     """An answer. `length` is the size of the body in bytes, even if it is not sent (HEAD).
 
     `body` is bytes, or an iterator of pieces that add up to `length`.
@@ -150,7 +150,7 @@ class Answer(msgspec.Struct, frozen=True):
     length: int = 0
 
 
-Handler = Callable[[Request], Awaitable[Answer]]
+Handler = Callable[[Request], Awaitable[Response]]
 
 
 class Right(msgspec.Struct, frozen=True):
@@ -192,12 +192,12 @@ class Operation(msgspec.Struct, frozen=True):
     right: RightOf = for_root
 
 
-def json_answer(status: int, value: object, headers: HeaderPairs = ()) -> Answer:
+def json_response(status: int, value: object, headers: HeaderPairs = ()) -> Response:
     """An answer whose body is `value` (a msgspec.Struct) as JSON."""
     body = msgspec.json.encode(value)
     if not body.isascii():  # JSON escapes control characters itself, except those beyond ASCII
         body = printable_json(body.decode()).encode()
-    return Answer(status, (JSON_TYPE, *headers), body, len(body))
+    return Response(status, (JSON_TYPE, *headers), body, len(body))
 
 
 class ErrorText(msgspec.Struct, frozen=True):
@@ -214,7 +214,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
     error: ErrorText
 
 
-def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Answer:
+def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Response:
     """The standard error answer (docs/reference/native-api.md), built from the class attributes of the error."""
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
@@ -225,10 +225,10 @@ def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()
     if isinstance(error, MethodNotAllowed):
         headers += (("Allow", ", ".join(error.allowed)),)
     text = str(error) or (type(error).__doc__ or error.code).strip().splitlines()[0]
-    return json_answer(error.status, ErrorBody(ErrorText(error.code, printable(text), request_id)), headers)
+    return json_response(error.status, ErrorBody(ErrorText(error.code, printable(text), request_id)), headers)
 
 
-async def answer_to(request: Request, operation: Operation) -> Answer:
+async def respond_to(request: Request, operation: Operation) -> Response:
     """The answer to a request; never raises. An unexpected error is logged and answered with a 500."""
     ARRIVAL.set(arrival := Arrival(request.received_ms))
     named = None
@@ -237,10 +237,10 @@ async def answer_to(request: Request, operation: Operation) -> Answer:
     try:
         return await operation.handle(request)
     except AmberioError as error:
-        return error_answer(error, request.request_id)
+        return error_response(error, request.request_id)
     except Exception:
         log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
-        return error_answer(InternalError("an unexpected error; the log has its trace"), request.request_id)
+        return error_response(InternalError("an unexpected error; the log has its trace"), request.request_id)
     finally:
         arrival.at_ms = 0
         if named is not None:

@@ -51,7 +51,7 @@ class InProgress(Generic[Serving]):
             if not of_address:
                 del self._of_address[address]
 
-    def has_room_for(self, connection: Serving) -> bool:
+    def has_space_for(self, connection: Serving) -> bool:
         """May this request, which has begun, be served?
 
         Beyond the limit, one of a client that has more of them gives way, if any of these waits for its client.

@@ -34,7 +34,7 @@ class Listener:
         self._edge = edge
         self._servers = [server]
         self.time_limits = BackgroundTask(
-            f"time limits at {name}", self._tick, every(edge.clock, SWEEP_S), rests_first=True
+            f"time limits at {name}", self._tick, every(edge.clock, SWEEP_S), waits_first=True
         )
         self.time_limits.start()
 
@@ -52,7 +52,7 @@ class Listener:
         """Open another port, all of whose connections go to `Edge.http2`. Raises ConfigError as `listen` does."""
         self._servers.append(Server(self._edge, tls, await _open("grpc_bind_addr", host, port), is_http2=True))
 
-    def close_after_answers(self) -> None:
+    def close_after_responses(self) -> None:
         """Keep serving, but close each connection after its next answer, so that clients move to another node."""
         self._edge.draining = True
 
@@ -62,7 +62,7 @@ class Listener:
         Returns how many connections were cut.
         """
         edge = self._edge
-        self.close_after_answers()
+        self.close_after_responses()
         for server in self._servers:
             server.close()
         for connection in tuple(edge.connections):

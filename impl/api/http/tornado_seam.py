@@ -14,7 +14,7 @@ from tornado import httputil, web
 from tornado.routing import Matcher, PathMatches, Rule
 
 from impl.api.http.connection import Connection
-from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, Answer, Operation, Request, answer_to, error_answer
+from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, Operation, Request, Response, error_response, respond_to
 from impl.api.http.render import BODILESS
 from impl.api.http.routes import Route
 from impl.errors import MalformedRequest, MethodNotAllowed, NoSuchRoute
@@ -49,12 +49,12 @@ class Exchange(httputil.HTTPConnection):
         self._connection.send_body(chunk)
         return self._writable()
 
-    async def answer(self, operation: Operation) -> Answer:
+    async def answer(self, operation: Operation) -> Response:
         """Run the operation, and return the answer to send."""
         self.operation = operation.name
-        return self._connection.within_budget(self.request, await answer_to(self.request, operation))
+        return self._connection.within_budget(self.request, await respond_to(self.request, operation))
 
-    async def write_pieces(self, answer: Answer) -> None:
+    async def write_pieces(self, answer: Response) -> None:
         """Stream the body of an answer whose head has been sent."""
         assert not isinstance(answer.body, bytes)
         await self._connection.send_pieces(self.request, answer.body, answer.length)
@@ -127,13 +127,13 @@ def _as_given(headers: httputil.HTTPHeaders) -> list[tuple[str, str]]:
     return [(name.lower() if name.startswith("X-") else name, value) for name, value in headers.get_all()]
 
 
-def _no_operation(request: Request, operations: dict[str, Operation]) -> Answer:
+def _no_operation(request: Request, operations: dict[str, Operation]) -> Response:
     if not operations:
         error = NoSuchRoute(f"nothing is served at {request.path[:200]!r}; the API is under /_/api/v1")
-        return error_answer(error, request.request_id)
+        return error_response(error, request.request_id)
     allowed = tuple(method for method in METHODS if method in operations)
     text = f"{request.method} is not served at {request.path[:200]!r}; use {' or '.join(allowed)}"
-    return error_answer(MethodNotAllowed(text, allowed), request.request_id)
+    return error_response(MethodNotAllowed(text, allowed), request.request_id)
 
 
 class TornadoSeam:
@@ -163,7 +163,7 @@ class TornadoSeam:
             delegate.headers_received(start_line, headers)
             delegate.finish()
         except httputil.HTTPInputError as error:
-            answer = error_answer(MalformedRequest(str(error)), request.request_id)
+            answer = error_response(MalformedRequest(str(error)), request.request_id)
             assert isinstance(answer.body, bytes)
             request.keep_alive = False
             connection.send_head(request, answer.status, answer.headers, answer.length, answer.body)

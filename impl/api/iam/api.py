@@ -16,7 +16,7 @@ from impl.access.errors import AccessDenied, InvalidAccessKeyId, InvalidToken
 from impl.access.iam.account import Account
 from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingAuthenticationToken
 from impl.access.iam.records import Tenant
-from impl.api.http.exchange import JSON_TYPE, Answer, HeaderPairs, Request, read_body
+from impl.api.http.exchange import JSON_TYPE, HeaderPairs, Request, Response, read_body
 from impl.api.iam import entities, sts, tenants
 from impl.api.iam.call import Call
 from impl.api.iam.operations import ROWS, check_not_narrowed, perform
@@ -57,7 +57,7 @@ class IamApi:
         self._tenants = tenants.Tenants(node, self._directory)
         self._changes = PathQueues()
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> Response:
         """The answer to a request of the query protocol."""
         name = ""
         try:
@@ -152,12 +152,12 @@ def _wants_json(request: Request) -> bool:
     return request.header(b"accept") == "application/json"
 
 
-def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = ()) -> Answer:
+def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = ()) -> Response:
     content_type = JSON_TYPE if _wants_json(request) else ("Content-Type", "text/xml")
-    return Answer(status, (content_type, ("x-amzn-RequestId", request.request_id), *headers), body, len(body))
+    return Response(status, (content_type, ("x-amzn-RequestId", request.request_id), *headers), body, len(body))
 
 
-def _refusal(request: Request, name: str, error: AmberioError) -> Answer:
+def _refusal(request: Request, name: str, error: AmberioError) -> Response:
     if isinstance(error, InvalidAccessKeyId | InvalidToken):
         error = InvalidClientTokenId("The security token included in the request is invalid.")
     reply = error_responses.answer(error)

@@ -9,9 +9,9 @@ from impl.access.auth import Verifier
 from impl.access.authorizer import check_owner
 from impl.api import arguments
 from impl.api.guard import owners_expected
-from impl.api.http.exchange import Answer, Request, json_answer, read_body
+from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
-from impl.api.iceberg.errors import NoSuchFile, error_answer
+from impl.api.iceberg.errors import NoSuchFile, error_response
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
 from impl.api.iceberg.operations.call import Call, Row, matched
 from impl.api.input_policy import OWNER_EXPECTED
@@ -47,16 +47,16 @@ class IcebergApi:
         self._verifier = verifier
         self._authentication = Authentication(catalog, verifier)
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> Response:
         """Answer a request for a URL with /v1/ in it. Errors have the specification's format."""
         try:
             return await self._answer(request, request.path.partition("/v1/")[2].split("/"))
         except AmberioError as error:
             self._verifier.add_reference(error, request.request_id)
             request.error_code = error.code
-            return error_answer(error)
+            return error_response(error)
 
-    async def _answer(self, request: Request, path: list[str]) -> Answer:
+    async def _answer(self, request: Request, path: list[str]) -> Response:
         if (request.method, path) == ("POST", ["oauth", "tokens"]):
             request.operation = "iceberg_get_token"
             return await self._authentication.issue_token(request, await read_body(request, SMALL_BODY_BYTES_MAX))
@@ -91,7 +91,7 @@ class IcebergApi:
         return Call(request, request.body if isinstance(request.body, bytes) else b"", warehouse, segments)
 
 
-async def get_config(call: Call) -> Answer:
+async def get_config(call: Call) -> Response:
     """A client's configuration. It shows no more than S3 does to anybody: that the bucket exists, and its region."""
     config = {
         "defaults": call.s3_settings,
@@ -99,7 +99,7 @@ async def get_config(call: Call) -> Answer:
         "endpoints": [f"{row.method} /v1/{{prefix}}{row.url}" for row in SPECIFIED],
         "idempotency-key-lifetime": f"PT{KEY_LIFETIME_MS // 60_000}M",
     }
-    return json_answer(200, config)
+    return json_response(200, config)
 
 
 def _route(request: Request, path: list[str]) -> tuple[Row, str, dict[str, str]]:

@@ -14,7 +14,7 @@ from impl.access.credentials import ANONYMOUS
 from impl.access.errors import S3Error
 from impl.access.policy_conditions import RequestProperties
 from impl.api.guard import check_body
-from impl.api.http.exchange import Answer, Request, json_answer
+from impl.api.http.exchange import Request, Response, json_response
 from impl.api.iceberg.errors import NotAuthorized
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.errors import BadSeal
@@ -46,21 +46,23 @@ class Authentication:
         request.signed_by(verified.identity)
         return request.properties(now_s * 1000, self._catalog.region, verified.signature)
 
-    async def issue_token(self, request: Request, content: bytes) -> Answer:
+    async def issue_token(self, request: Request, content: bytes) -> Response:
         """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
         form = await parsed(content, lambda text: dict(parse_qsl(text.decode("latin-1"))))
         if form.get("grant_type") not in ("client_credentials", "urn:ietf:params:oauth:grant-type:token-exchange"):
-            return json_answer(400, {"error": "unsupported_grant_type", "error_description": "use client_credentials"})
+            return json_response(
+                400, {"error": "unsupported_grant_type", "error_description": "use client_credentials"}
+            )
         try:
             request.signed_by(await self._verifier.check_secret(*_client_of(request, form)))
         except S3Error:
-            return json_answer(
+            return json_response(
                 401, {"error": "invalid_client", "error_description": "give an access key and its secret"}
             )
         session = await self._directory.vend(request.identity, None, LIFETIME_S)
         sealed = await self._directory.keys.seal(f"{session.access_key_id} {session.token}".encode(), _PURPOSE)
         token = {"access_token": _MARK + sealed, "token_type": "bearer", "expires_in": LIFETIME_S}
-        return json_answer(
+        return json_response(
             200, token | {"issued_token_type": "urn:ietf:params:oauth:token-type:access_token"}, (NO_STORE,)
         )
 

@@ -5,7 +5,7 @@ from typing import ClassVar
 import msgspec
 
 from impl.access.denials import Denied
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.errors import AmberioError, OutcomeUnknown
 
 
@@ -114,13 +114,13 @@ class _Error(msgspec.Struct, frozen=True):
     code: int
 
 
-def error_answer(error: AmberioError) -> Answer:
+def error_response(error: AmberioError) -> Response:
     """The answer for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
     if isinstance(error, OutcomeUnknown):
-        return json_answer(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
+        return json_response(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
     by_status = {400: CatalogError.type, 403: Forbidden.type, 503: "ServiceUnavailableException"}
     type = error.type if isinstance(error, CatalogError) else by_status.get(error.status, error.code)
     headers = error.headers if isinstance(error, Denied) else ()
     if error.retry_after_s is not None:
         headers += (("Retry-After", str(error.retry_after_s)),)
-    return json_answer(error.status, {"error": _Error(str(error), type, error.status)}, headers)
+    return json_response(error.status, {"error": _Error(str(error), type, error.status)}, headers)

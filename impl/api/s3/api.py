@@ -12,7 +12,7 @@ import structlog
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy_conditions import RequestProperties
-from impl.api.http.exchange import Answer, Handler, HeaderPairs, Operation, Request, error_answer
+from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Response, error_response
 from impl.api.http.routes import Route
 from impl.api.late_documents import check_again_at_end
 from impl.api.quotas import Quotas
@@ -22,7 +22,7 @@ from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
-from impl.api.s3.call import Call, query_arguments, xml_answer
+from impl.api.s3.call import Call, query_arguments, xml_response
 from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks, replicas
 from impl.api.s3.object.multipart import UploadMeter
@@ -43,7 +43,7 @@ from impl.node.interface import ObjectNode
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.encryption.service import Encryption
 from impl.services.jobs.access_logs import AccessLogs
-from impl.services.jobs.delivery import Courier
+from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.jobs.log_records import Served
@@ -127,7 +127,7 @@ class S3Api:
             return control.target(request.path)
         return target(host, request.path, self._settings.domains)
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> Response:
         """The answer to any request; never raises."""
         began_s = self._clock.monotonic_s()
         seq: HeaderPairs = ()
@@ -142,11 +142,11 @@ class S3Api:
         may_be_logged = request.bucket.documents.logging if request.bucket else answer.status == AccessDenied.status
         if may_be_logged:
             await self._logs.add(Served(request, answer, int((self._clock.monotonic_s() - began_s) * 1000)))
-        if _answers_instead_of_continue(request):
+        if _responds_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
         headers = (*ids, *seq, *answer.headers, *await self._cross_origin.headers(request))
-        return Answer(answer.status, headers, answer.body, answer.length)
+        return Response(answer.status, headers, answer.body, answer.length)
 
     @property
     def bucket_guard(self) -> BucketGuard:
@@ -158,10 +158,10 @@ class S3Api:
         """The buckets, for the admin API."""
         return self._buckets
 
-    def jobs(self, courier: Courier) -> Jobs:
+    def jobs(self, delivery_client: DeliveryClient) -> Jobs:
         """The background jobs that carry out the rules of buckets; not started yet."""
-        replicator = Replicator(self._node, self._buckets.writers.outboxes, self._keys.encryption, courier)
-        dispatcher = Dispatcher(self._buckets, replicator, courier, self._clock, self._settings.region)
+        replicator = Replicator(self._node, self._buckets.writers.outboxes, self._keys.encryption, delivery_client)
+        dispatcher = Dispatcher(self._buckets, replicator, delivery_client, self._clock, self._settings.region)
         every_s = self._settings.rules.lifecycle_every_s
         return Jobs(Lifecycle(self._buckets), dispatcher, self._logs, self._clock, every_s)
 
@@ -173,28 +173,28 @@ class S3Api:
         """Delete what is left of uploads that are over, as far as it falls to this node. Raises AmberioError."""
         await self._handlers.multipart.registers.end_leftovers()
 
-    def refusal_at_the_edge(self, request: Request, error: AmberioError) -> Answer:
+    def refusal_at_the_edge(self, request: Request, error: AmberioError) -> Response:
         """The answer to a request that the connection layer refused, in the error format of the API it was sent to."""
         is_of_others = not request.path.startswith("/") or request.path.startswith(OTHERS)
         if is_of_others and not self._is_bucket(request.header(b"host") or ""):
-            return error_answer(error, request.request_id)
+            return error_response(error, request.request_id)
         return self.refusal(request, error)
 
-    def refusal(self, request: Request, error: Exception) -> Answer:
+    def refusal(self, request: Request, error: Exception) -> Response:
         """An error answer in S3's format."""
         self._verifier.add_reference(error, request.request_id)
         reply = answer(error)
         request.error_code = reply.code
         headers = tuple((name.title() if not name.startswith("x-") else name, value) for name, value in reply.headers)
         if reply.status in (204, 304):
-            return Answer(reply.status, headers)
+            return Response(reply.status, headers)
         resource = unquote(request.path.encode("latin-1"), errors="replace") if request.path else ""
         document = error_xml(error, resource, request.request_id, self._node.node_id)
         if control.is_request(request.path, request.headers):
             document = control.error_response(document)
-        return xml_answer(document, headers, reply.status)
+        return xml_response(document, headers, reply.status)
 
-    async def _answer(self, request: Request) -> Answer:
+    async def _answer(self, request: Request) -> Response:
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in request.headers.items()}
         if request.method == "OPTIONS":
             request.operation = "s3_preflight"
@@ -238,7 +238,7 @@ class S3Api:
             served = await row.serve(self._handlers_for(admitted))(call)
         except S3Error as error:
             raise admitted.masked(error) from None
-        return Answer(served.status, served.headers + charge, served.body, served.length) if charge else served
+        return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
 
     async def _verified(self, request: Request, now_s: float) -> Verified:
         self._require_keys()
@@ -300,7 +300,7 @@ def _as_path(about: Target) -> str:
     return "/" + "/".join(filter(None, (about.bucket, about.key)))
 
 
-def _answers_instead_of_continue(request: Request) -> bool:
+def _responds_instead_of_continue(request: Request) -> bool:
     """Does the client wait for `100 Continue` without having a body, so that it gets the final answer instead?
 
     If the connection is kept alive, botocore then takes the status of this answer for that of the next one too, and

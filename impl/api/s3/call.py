@@ -16,7 +16,7 @@ from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket
 from impl.access.policy_conditions import RequestProperties
-from impl.api.http.exchange import Answer, HeaderPairs, Request
+from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
 from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
@@ -196,9 +196,9 @@ def number_argument(call: Call, name: str, low: int, high: int) -> int:
     return int(text)
 
 
-def xml_answer(document: bytes, headers: HeaderPairs = (), status: int = 200) -> Answer:
+def xml_response(document: bytes, headers: HeaderPairs = (), status: int = 200) -> Response:
     """An answer whose body is an XML document."""
-    return Answer(status, (XML_TYPE, *headers), document, len(document))
+    return Response(status, (XML_TYPE, *headers), document, len(document))
 
 
 def owner_of(account: str) -> Owner:

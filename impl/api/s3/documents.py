@@ -6,7 +6,7 @@ from typing import TypeVar
 import msgspec
 
 from impl.api.s3.call import Call
-from impl.api.s3.input_policy import Wishes
+from impl.api.s3.input_policy import InputPolicy
 from impl.api.s3.wire import xml_structs
 from impl.request_scope import parsed
 
@@ -19,7 +19,7 @@ async def read(call: Call, parse: Callable[[bytes], T]) -> T:
     return await parsed(await call.document(), parse)
 
 
-async def read_as(call: Call, kind: type[Document], *refuses: Wishes) -> Document:
+async def read_as(call: Call, kind: type[Document], *refuses: InputPolicy) -> Document:
     """The body of the request as a struct. Raises MissingRequestBody, and the errors of `xml_structs.read`."""
-    refused = {name.removesuffix("/*"): wishes.why for wishes in refuses for name in wishes.names}
+    refused = {name.removesuffix("/*"): input_policy.why for input_policy in refuses for name in input_policy.names}
     return await read(call, lambda body: xml_structs.read(body, kind, refused))

@@ -25,7 +25,7 @@ from impl.api.s3.wire.errors import (
 from impl.api.s3.wire.metadata import header_text
 
 
-class Wishes(msgspec.Struct, frozen=True):
+class InputPolicy(msgspec.Struct, frozen=True):
     """Inputs that are treated alike. `why` ends the sentence "this is harmless / refused, as ...".
 
     For refused inputs, `but` is a value that is accepted, because it asks for what is true anyway.
@@ -41,65 +41,69 @@ def _named(start: str, names: str) -> tuple[str, ...]:
     return tuple(start + name for name in names.split())
 
 
-NO_PAGES: Final = Wishes(("?continuation-token",), "the list is always empty")
-MFA: Final = Wishes(("x-amz-mfa",), "MFA delete cannot be switched on")
-LOCK_TOKEN: Final = Wishes(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
-RESTORED: Final = Wishes(("x-amz-optional-object-attributes",), "every object can be read without being restored")
-LOCKED_OUT: Final = Wishes(
+NO_PAGES: Final = InputPolicy(("?continuation-token",), "the list is always empty")
+MFA: Final = InputPolicy(("x-amz-mfa",), "MFA delete cannot be switched on")
+LOCK_TOKEN: Final = InputPolicy(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
+RESTORED: Final = InputPolicy(("x-amz-optional-object-attributes",), "every object can be read without being restored")
+LOCKED_OUT: Final = InputPolicy(
     ("x-amz-confirm-remove-self-bucket-access",), "owners can always change the policy of their bucket again"
 )
-NO_ANNOTATIONS: Final = Wishes(("x-amz-object-annotation-directive",), "no object has annotations")
-MFA_DELETE: Final = Wishes(("MfaDelete",), "MFA delete cannot be switched on", but="Disabled")
-IN_DIRECTORIES: Final = Wishes(
+NO_ANNOTATIONS: Final = InputPolicy(("x-amz-object-annotation-directive",), "no object has annotations")
+MFA_DELETE: Final = InputPolicy(("MfaDelete",), "MFA delete cannot be switched on", but="Disabled")
+IN_DIRECTORIES: Final = InputPolicy(
     ("Location/Type", "Location/Name", "Bucket/Type", "Bucket/DataRedundancy"), "there are no directory buckets"
 )
 GRANTEE: Final = "AccessControlList/Grant/Grantee/"
-DISPLAYED: Final = Wishes(
+DISPLAYED: Final = InputPolicy(
     ("Owner/DisplayName", *_named(GRANTEE, "DisplayName xsi:type")), "an ID or URI alone says who is meant"
 )
 
-ENCRYPTION_OF_READS: Final = Wishes(
+ENCRYPTION_OF_READS: Final = InputPolicy(
     ("x-amz-server-side-encryption",), "only a write can choose how an object is encrypted", InvalidArgument
 )
-EVENT_HOLDS: Final = Wishes(
+EVENT_HOLDS: Final = InputPolicy(
     _named("x-amz-object-lock-", "event-hold event-hold-duration-days event-hold-duration-years"),
     "a retention ends at a date, not after an event",
 )
-EVENT_RETENTION: Final = Wishes(("EventHold/*", "EventHoldDuration/*"), EVENT_HOLDS.why)
-OLDER_TRANSITIONS: Final = Wishes(("Rule/NoncurrentVersionTransition/*",), "the archive keeps one version of each key")
-SMALL_TRANSITIONS: Final = Wishes(
+EVENT_RETENTION: Final = InputPolicy(("EventHold/*", "EventHoldDuration/*"), EVENT_HOLDS.why)
+OLDER_TRANSITIONS: Final = InputPolicy(
+    ("Rule/NoncurrentVersionTransition/*",), "the archive keeps one version of each key"
+)
+SMALL_TRANSITIONS: Final = InputPolicy(
     ("x-amz-transition-default-minimum-object-size",),
     "objects below 128 KiB are transitioned only by rules with a filter by size",
     but="all_storage_classes_128k",
 )
-RESTORE_QUERIES: Final = Wishes(("Type/*", "SelectParameters/*", "OutputLocation/*"), "a restore runs no query")
-RESTORE_TIERS: Final = Wishes(("Tier", "GlacierJobParameters/Tier", "Description"), "a restore is done at once")
-EVENT_BRIDGE: Final = Wishes(("EventBridgeConfiguration/*",), "events go to the operator's targets only")
-TEST_EVENTS: Final = Wishes(("x-amz-skip-destination-validation",), "no test event is sent")
-LOG_GRANTS: Final = Wishes(("LoggingEnabled/TargetGrants/*",), "the policy of their bucket decides who may read logs")
-REPLICA_OPTIONS: Final = Wishes(
+RESTORE_QUERIES: Final = InputPolicy(("Type/*", "SelectParameters/*", "OutputLocation/*"), "a restore runs no query")
+RESTORE_TIERS: Final = InputPolicy(("Tier", "GlacierJobParameters/Tier", "Description"), "a restore is done at once")
+EVENT_BRIDGE: Final = InputPolicy(("EventBridgeConfiguration/*",), "events go to the operator's targets only")
+TEST_EVENTS: Final = InputPolicy(("x-amz-skip-destination-validation",), "no test event is sent")
+LOG_GRANTS: Final = InputPolicy(
+    ("LoggingEnabled/TargetGrants/*",), "the policy of their bucket decides who may read logs"
+)
+REPLICA_OPTIONS: Final = InputPolicy(
     _named("Rule/Destination/", "AccessControlTranslation/* ReplicationTime/* Metrics/*"),
     "replicas belong to their bucket's owner, have no deadline, and are always in the operator's metrics",
 )
-MORE_REPLICAS: Final = Wishes(
+MORE_REPLICAS: Final = InputPolicy(
     _named("Rule/", "ExistingObjectReplication/Status SourceSelectionCriteria/ReplicaModifications/Status"),
     "neither existing versions nor changes of replicas are replicated",
     but="Disabled",
 )
-DEFAULT_EVENT_HOLD: Final = Wishes(("Rule/DefaultRetention/DefaultEventHold/*",), EVENT_HOLDS.why)
-GRANTS_BY_MAIL: Final = Wishes(
+DEFAULT_EVENT_HOLD: Final = InputPolicy(("Rule/DefaultRetention/DefaultEventHold/*",), EVENT_HOLDS.why)
+GRANTS_BY_MAIL: Final = InputPolicy(
     (f"{GRANTEE}EmailAddress",), "accounts have no e-mail addresses", UnresolvableGrantByEmailAddress
 )
-APPENDING: Final = Wishes(("x-amz-write-offset-bytes",), "objects are written as a whole")
-OTHER_CHECKSUMS: Final = Wishes(
+APPENDING: Final = InputPolicy(("x-amz-write-offset-bytes",), "objects are written as a whole")
+OTHER_CHECKSUMS: Final = InputPolicy(
     _named("x-amz-checksum-", "sha512 md5 xxhash64 xxhash3 xxhash128"),
     "the algorithms are CRC32, CRC32C, CRC64NVME, SHA1 and SHA256",
     InvalidRequest,
 )
-OTHER_PART_CHECKSUMS: Final = Wishes(
+OTHER_PART_CHECKSUMS: Final = InputPolicy(
     _named("Part/Checksum", "SHA512 MD5 XXHASH64 XXHASH3 XXHASH128"), OTHER_CHECKSUMS.why
 )
-DIRECTORY_BUCKETS: Final = Wishes(("?max-directory-buckets",), "there are no directory buckets")
+DIRECTORY_BUCKETS: Final = InputPolicy(("?max-directory-buckets",), "there are no directory buckets")
 
 CHECKSUMS: Final = " ".join(_named("x-amz-checksum-", "crc32 crc32c crc64nvme sha1 sha256"))
 EVERYWHERE: Final = frozenset(
@@ -125,17 +129,17 @@ class Inputs(msgspec.Struct, frozen=True):
     """The inputs that an operation knows, by their names on the wire."""
 
     honoured: frozenset[str]
-    harmless: tuple[Wishes, ...]
-    refused: tuple[Wishes, ...]
+    harmless: tuple[InputPolicy, ...]
+    refused: tuple[InputPolicy, ...]
     known: frozenset[str]
     """All inputs that are accepted: honoured, harmless or added by SDKs and proxies."""
     refused_arguments: tuple[str, ...]
 
     @classmethod
-    def of(cls, honours: str, harmless: tuple[Wishes, ...], refuses: tuple[Wishes, ...]) -> "Inputs":
+    def of(cls, honours: str, harmless: tuple[InputPolicy, ...], refuses: tuple[InputPolicy, ...]) -> "Inputs":
         honoured = frozenset(honours.split()) | EVERYWHERE
-        accepted = {name for wishes in harmless for name in wishes.names}
-        arguments = tuple(name[1:] for wishes in refuses for name in wishes.names if name[0] == "?")
+        accepted = {name for input_policy in harmless for name in input_policy.names}
+        arguments = tuple(name[1:] for input_policy in refuses for name in input_policy.names if name[0] == "?")
         return cls(honoured, harmless, refuses, honoured | accepted | OF_OTHERS, arguments)
 
     def check(self, headers: Mapping[str, str], arguments: Mapping[str, str], is_write: bool) -> None:
@@ -153,10 +157,10 @@ class Inputs(msgspec.Struct, frozen=True):
     def _refuse(self, name: str, value: str) -> None:
         if name.startswith(_USER) and USER_METADATA in self.known:
             return
-        for wishes in self.refused:
-            if name in wishes.names:
-                if value.strip().lower() != wishes.but or not wishes.but:
-                    raise wishes.error(f"{name} is not offered here: {wishes.why}.", Header=name)
+        for input_policy in self.refused:
+            if name in input_policy.names:
+                if value.strip().lower() != input_policy.but or not input_policy.but:
+                    raise input_policy.error(f"{name} is not offered here: {input_policy.why}.", Header=name)
                 return
         raise NotImplementedByS3(
             f"{name[:80]} is not known for this operation, and nothing was done; leave it out.", Header=name[:80]

@@ -6,9 +6,9 @@ Routing, access control, metrics and `docs/reference/s3.md` (`make reference`) a
 from collections.abc import Callable
 from typing import Final
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.input_policy import (
     APPENDING,
     DIRECTORY_BUCKETS,
@@ -38,7 +38,7 @@ from impl.api.s3.wire.lock_headers import BYPASS
 def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
     """Reads a configuration that no bucket can have: always an error."""
 
-    async def unset(call: Call) -> Answer:
+    async def unset(call: Call) -> Response:
         raise error(BucketName=call.bucket)
 
     return lambda on: unset
@@ -47,8 +47,8 @@ def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
 def _nothing_set(root: str, content: str = "") -> Callable[[Handlers], Handle]:
     """Reads a configuration that is always empty, which S3 answers with an empty document."""
 
-    async def nothing_set(call: Call) -> Answer:
-        return xml_answer(xml.nothing_set(root, content))
+    async def nothing_set(call: Call) -> Response:
+        return xml_response(xml.nothing_set(root, content))
 
     return lambda on: nothing_set
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3.access import Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
@@ -15,8 +15,8 @@ from impl.api.s3.bucket.properties import Properties
 from impl.api.s3.bucket.rules import Rules
 from impl.api.s3.call import Call
 from impl.api.s3.input_policy import (
+    InputPolicy,
     Inputs,
-    Wishes,
 )
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.deletes import Deletes
@@ -32,7 +32,7 @@ from impl.node.interface import ObjectNode
 from impl.services.select.queries import Queries
 from impl.workers.pool import Workers
 
-Handle = Callable[[Call], Awaitable[Answer]]
+Handle = Callable[[Call], Awaitable[Response]]
 
 
 class Handlers:
@@ -87,8 +87,8 @@ def row(
     place: str,
     serve: Callable[[Handlers], Handle],
     honours: str = "",
-    harmless: tuple[Wishes, ...] = (),
-    refuses: tuple[Wishes, ...] = (),
+    harmless: tuple[InputPolicy, ...] = (),
+    refuses: tuple[InputPolicy, ...] = (),
     given: str = "",
     needs: str = "",
 ) -> Row:

@@ -95,7 +95,7 @@ def named(bucket: Bucket, key: str, head: Head | None, version: int | None) -> H
     return found
 
 
-def check_room(head: Head | None, parts: int, write_id: str | None = None) -> None:
+def check_free_space(head: Head | None, parts: int, write_id: str | None = None) -> None:
     """Raises InvalidRequest if the object cannot take another version."""
     if (fault := no_room(head, parts, write_id)) is not None:
         raise InvalidRequest(fault)

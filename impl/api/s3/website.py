@@ -8,7 +8,7 @@ from html import escape
 from typing import Final
 from urllib.parse import quote
 
-from impl.api.http.exchange import Answer, Handler, Request
+from impl.api.http.exchange import Handler, Request, Response
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire import error_responses
 from impl.api.s3.wire.errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
@@ -40,7 +40,7 @@ class Websites:
         """The bucket whose website is at this host: `BUCKET.DOMAIN`, or the bucket that is named like a domain."""
         return name if (name := host_name(host)) in self._domains else bucket_of_host(host, self._domains)
 
-    async def answer(self, request: Request, bucket: str) -> Answer:
+    async def answer(self, request: Request, bucket: str) -> Response:
         """The answer to a browser; errors are HTML."""
         request.operation = "s3_website"
         try:
@@ -66,7 +66,7 @@ class _Visit:
         scheme, host = "https" if request.is_tls else "http", request.header(b"host") or ""
         self._page = Page(scheme, host, decode_path(request.path[1:]))
 
-    async def answer(self) -> Answer:
+    async def answer(self) -> Response:
         if (redirect := self._by_rule(None)) is not None:
             return redirect
         try:
@@ -78,13 +78,13 @@ class _Visit:
                 raise
             return instead
 
-    def _by_rule(self, error_status: int | None) -> Answer | None:
+    def _by_rule(self, error_status: int | None) -> Response | None:
         if (found := self._website.redirect(self._page, error_status)) is None:
             return None
         (status, url), query = found, self._request.query
         return _redirect(status, f"{url}?{query}" if query and "?" not in url else url)
 
-    async def _document(self) -> Answer:
+    async def _document(self) -> Response:
         assert self._website.index_document is not None, "or all requests are redirected"
         key, index = self._page.key, self._website.index_document.suffix
         is_folder = not key or key.endswith("/")
@@ -101,19 +101,19 @@ class _Visit:
             await found.body.aclose()
         return _redirect(301, location)
 
-    async def _error_document(self, status: int) -> Answer | None:
+    async def _error_document(self, status: int) -> Response | None:
         if self._website.error_document is None or status not in (400, 403, 404):
             return None
         found = await self._if_public(self._website.error_document.key, self._request.method)
-        return None if found is None else Answer(status, found.headers, found.body, found.length)
+        return None if found is None else Response(status, found.headers, found.body, found.length)
 
-    async def _if_public(self, key: str, method: str) -> Answer | None:
+    async def _if_public(self, key: str, method: str) -> Response | None:
         try:
             return await self._get(key, method, ())
         except (NoSuchKey, AccessDenied):
             return None
 
-    async def _get(self, key: str, method: str, passed: tuple[bytes, ...]) -> Answer:
+    async def _get(self, key: str, method: str, passed: tuple[bytes, ...]) -> Response:
         visit = self._request
         headers = {name: visit.headers[name] for name in (*_FOR_POLICIES, *passed) if name in visit.headers}
         request = Request(method, f"/{self._bucket}/{quote(key)}", "", headers, visit.request_id)
@@ -121,11 +121,11 @@ class _Visit:
         return await self._s3(request)
 
 
-def _redirect(status: int, location: str) -> Answer:
-    return Answer(status, (("Location", location),))
+def _redirect(status: int, location: str) -> Response:
+    return Response(status, (("Location", location),))
 
 
-def _error_page(request: Request, error: AmberioError) -> Answer:
+def _error_page(request: Request, error: AmberioError) -> Response:
     failure = error_responses.answer(error)
     request.error_code = failure.code
     facts = (("Code", failure.code), ("Message", failure.message), *failure.details, ("RequestId", request.request_id))
@@ -133,4 +133,4 @@ def _error_page(request: Request, error: AmberioError) -> Answer:
     title = f"{failure.status} {failure.code}"
     page = f"<!DOCTYPE html>\n<title>{title}</title>\n<h1>{title}</h1>\n<ul>\n{items}</ul>\n".encode()
     headers = (("Content-Type", "text/html; charset=utf-8"), ("x-amz-error-code", failure.code), *failure.headers)
-    return Answer(failure.status, headers, page, len(page))
+    return Response(failure.status, headers, page, len(page))

@@ -16,7 +16,7 @@ from impl.access.errors import AccessDenied
 from impl.access.principal import Principal
 from impl.api import arguments
 from impl.api.conditions import byte_range
-from impl.api.http.exchange import Answer, Request, json_answer, read_body
+from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.errors import CatalogError, Forbidden
 from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
 from impl.api.sharing.job import Job, SharedFiles
@@ -91,16 +91,18 @@ class SharingApi:
         self._registry = registry
         self._catalog = registry.catalog
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> Response:
         """Answer a request for a URL with /v1/ in it. Errors have the protocol's format."""
         try:
             return await self._answer(request)
         except AmberioError as error:
             request.error_code = error.code
             text = "the provider may no longer read this table" if isinstance(error, AccessDenied) else str(error)
-            return json_answer(error.status, {"errorCode": _CODES.get(error.status, "INTERNAL_ERROR"), "message": text})
+            return json_response(
+                error.status, {"errorCode": _CODES.get(error.status, "INTERNAL_ERROR"), "message": text}
+            )
 
-    async def _answer(self, request: Request) -> Answer:
+    async def _answer(self, request: Request) -> Response:
         name, names = _route(request)
         request.operation = f"sharing_{name}"
         call = _Call(request, names, dict(arguments.query_arguments(request.query)))
@@ -135,7 +137,7 @@ class SharingApi:
             raise NeverWritten(f"{share.name} has no table {key[:200]!r}")
         return share.tables[key]
 
-    async def _ask(self, call: _Call, name: str, recipient: Recipient, token: Token) -> Answer:
+    async def _ask(self, call: _Call, name: str, recipient: Recipient, token: Token) -> Response:
         table = await self._table(call, recipient)
         with refusing("The query is not valid"):
             asked = msgspec.convert(call.given, Query, strict=False)
@@ -162,7 +164,7 @@ class SharingApi:
         """Paging does not keep an old version readable for ever."""
         return self._open(call, "pageToken", _Page).expires_ms if call.given.get("pageToken") else expires_ms
 
-    async def _file(self, call: _Call) -> Answer:
+    async def _file(self, call: _Call) -> Response:
         request, ticket = call.request, self._open(call, TICKET, _Ticket)
         recipient, _ = await self._admit(request, ticket.recipient, ticket.digest)
         files, _ = await self._registry.open(await self._table(call, recipient), request)
@@ -176,7 +178,7 @@ class SharingApi:
             headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
         is_read = request.method == "GET"
         self._catalog.metrics.shared_bytes += (end - start) * is_read
-        return Answer(
+        return Response(
             206 if wanted else 200, tuple(headers.items()), content.pieces(start, end) if is_read else b"", end - start
         )
 
@@ -206,9 +208,9 @@ def _capabilities(call: _Call) -> dict[str, list[str]]:
     return {name: values.split(",") for name, _, values in (pair.partition("=") for pair in pairs)}
 
 
-def _contents(call: _Call, name: str, share: Share) -> Answer:
+def _contents(call: _Call, name: str, share: Share) -> Response:
     if name == "get_share":
-        return json_answer(200, {"share": {"name": share.name, "id": share.id}})
+        return json_response(200, {"share": {"name": share.name, "id": share.id}})
     if name == "list_schemas":
         return _page(call, {each.schema: {"name": each.schema, "share": share.name} for each in share.tables.values()})
     tables = {
@@ -221,11 +223,11 @@ def _contents(call: _Call, name: str, share: Share) -> Answer:
     return _page(call, tables)
 
 
-def _page(call: _Call, items: dict[str, dict[str, str]]) -> Answer:
+def _page(call: _Call, items: dict[str, dict[str, str]]) -> Response:
     """A page's token is the key of its first item."""
     size = call.given.get("maxResults", str(PAGE_MAX))
     if not size.isdecimal() or len(size) > 10:
         raise CatalogError(f"maxResults is {size[:20]!r}; use a number")
     keys, count = sorted(key for key in items if key >= call.given.get("pageToken", "")), min(int(size), PAGE_MAX)
     more = {"nextPageToken": keys[count]} if len(keys) > count else {}
-    return json_answer(200, {"items": [items[key] for key in keys[:count]], **more})
+    return json_response(200, {"items": [items[key] for key in keys[:count]], **more})

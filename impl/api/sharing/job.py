@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.sharing.delta_log import DeltaLog
 from impl.api.sharing.history import History
 from impl.api.sharing.iceberg_log import IcebergLog
@@ -33,7 +33,7 @@ class SharedFiles(JobFiles):
 class Job:
     """Calls a `method` of `Question` for the table in `directory`. A Delta table has no `metadata_file`."""
 
-    method: Callable[[Question], Answer]
+    method: Callable[[Question], Response]
     directory: str
     metadata_file: str
     asked: Query
@@ -41,7 +41,7 @@ class Job:
     expires_ms: int
     page: tuple[int | None, int]
 
-    async def __call__(self, files: SharedFiles) -> Answer:
+    async def __call__(self, files: SharedFiles) -> Response:
         def url_of(location: str) -> str:
             return blocking(files.url_of(location))
 

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.iceberg.errors import CatalogError
 from impl.api.sharing import hints
 from impl.api.sharing.history import FileAction, History
@@ -59,17 +59,19 @@ class Question:
     pinned: int | None = None
     offset: int = 0
 
-    def version(self) -> Answer:
+    def version(self) -> Response:
         """The latest version, or the first one at or after a time."""
         since = self.asked.starting_timestamp
-        return Answer(200, (("delta-table-version", str(self._latest if since is None else self._first_since(since))),))
+        return Response(
+            200, (("delta-table-version", str(self._latest if since is None else self._first_since(since))),)
+        )
 
-    def metadata(self) -> Answer:
+    def metadata(self) -> Response:
         """The schema."""
         version = self._as_of(self.asked.version, self.asked.timestamp)
         return self._answer(version, version, [])
 
-    def query(self) -> Answer:
+    def query(self) -> Response:
         """The files of a version; for a stream, those added and removed since one."""
         asked = self.asked
         if asked.starting_version is not None:
@@ -84,7 +86,7 @@ class Question:
             files = list(hints.up_to(asked.limit_hint, files))  # with a predicate, a file's rows may not count
         return self._answer(version, version, [("file", version, FileAction("add", each)) for each in files])
 
-    def changes(self) -> Answer:
+    def changes(self) -> Response:
         """The change data feed."""
         return self._range(with_rows=True)
 
@@ -107,7 +109,7 @@ class Question:
             raise CatalogError(f"{timestamp[:50]} is after the latest version")
         return min(found)
 
-    def _range(self, with_rows: bool) -> Answer:
+    def _range(self, with_rows: bool) -> Response:
         asked, first = self.asked, self.asked.starting_version
         if (first is None) == (asked.starting_timestamp is None):
             raise CatalogError("give either startingVersion or startingTimestamp")
@@ -133,7 +135,7 @@ class Question:
                 raise CatalogError(f"these versions change more than {FILES_MAX} files; ask for fewer")
         return self._answer(first, self._as_of(first, None) if with_schemas else last, files)
 
-    def _answer(self, version: int, described: int, files: Sequence[tuple[str, int, FileAction | None]]) -> Answer:
+    def _answer(self, version: int, described: int, files: Sequence[tuple[str, int, FileAction | None]]) -> Response:
         protocol, is_delta = self.history.describe(described).protocol, self._is_delta(described)
         end = self.offset + (self.asked.max_files or len(files))
         lines = [
@@ -151,7 +153,9 @@ class Question:
             granted += ";includeendstreamaction=true"
         body = msgspec.json.Encoder().encode_lines(lines)
         headers = (("Content-Type", "application/x-ndjson; charset=utf-8"), ("Cache-Control", "no-store"))
-        return Answer(200, (*headers, ("delta-table-version", str(version)), (CAPABILITIES, granted)), body, len(body))
+        return Response(
+            200, (*headers, ("delta-table-version", str(version)), (CAPABILITIES, granted)), body, len(body)
+        )
 
     def _is_delta(self, version: int) -> bool:
         protocol, metadata = self.history.describe(version)

@@ -11,7 +11,7 @@ from impl.errors import AmberioError
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
-    VIRGIN,
+    UNPROMISED,
     Attributes,
     DiskStatus,
     Head,
@@ -185,7 +185,7 @@ class NodeDouble:
         )
         return self._change(path, change)
 
-    def check_room(self, path: str) -> None:
+    def check_free_space(self, path: str) -> None:
         pass
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
@@ -352,7 +352,7 @@ class ReplicaDouble:
         self.parts: dict[tuple[int, str], bytes] = {}
 
     async def register(self, slot: int, path: str) -> Register:
-        return self.registers.get(path, VIRGIN)
+        return self.registers.get(path, UNPROMISED)
 
     async def put_part(self, slot: int, digest: str, pieces: list[bytes]) -> bool:
         reused = (slot, digest) in self.parts

@@ -10,7 +10,7 @@ from impl.access.credentials import Credential, Credentials, Identity, KeyRing
 from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
-from impl.api.http.exchange import Request, answer_to
+from impl.api.http.exchange import Request, respond_to
 from impl.api.http.routes import HotRoutes
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
@@ -86,6 +86,6 @@ class Faces:
         request = Request(method, path, query, sent, f"r{next(REQUESTS)}")
         request.body = body
         operation = self._native(request)
-        answer = await (answer_to(request, operation) if operation else self._s3.handle(request))
+        answer = await (respond_to(request, operation) if operation else self._s3.handle(request))
         whole = answer.body if isinstance(answer.body, bytes) else b"".join([bytes(part) async for part in answer.body])
         return Reply(answer.status, {name.lower(): value for name, value in answer.headers}, whole)

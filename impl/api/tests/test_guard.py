@@ -17,7 +17,7 @@ from impl.access.policy import AccessRequest, Decision, Policy
 from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
-from impl.api.http.exchange import Request, answer_to
+from impl.api.http.exchange import Request, respond_to
 from impl.api.metrics import metrics_route
 from impl.api.native import PREFIX, NativeApi
 from impl.api.rights import BLOBS
@@ -159,5 +159,5 @@ def test_access_to_monitoring_depends_on_its_own_setting_and_not_on_that_of_the_
         routes = guard.guarded((*NativeApi(node).routes(), metrics_route(())))
         for name, path in (("healthz", f"{PREFIX}/healthz"), ("metrics", "/_metrics")):
             (operation,) = (route.operations["GET"] for route in routes if route.pattern == path)
-            answer = asyncio.run(answer_to(Request("GET", path, "", {}, "r"), operation))
+            answer = asyncio.run(respond_to(Request("GET", path, "", {}, "r"), operation))
             assert answer.status == (200 if name in opened else 403)

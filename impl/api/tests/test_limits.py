@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from impl.api.http.body import HIGH_BYTES
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.limits import HttpLimits
 from impl.api.native import HEALTH
 from impl.api.rights import BLOBS
@@ -256,10 +256,10 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
     count, answer = 400, bytes(60_000)
     served = 0
 
-    async def serve(request: Request) -> Answer:
+    async def serve(request: Request) -> Response:
         nonlocal served
         served += 1
-        return Answer(200, (), answer, len(answer))
+        return Response(200, (), answer, len(answer))
 
     async def story() -> None:
         async with serving(way, operation=Operation("large", serve)) as rig, rig.client() as client:

@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from impl.api.http.exchange import Answer, Request
+from impl.api.http.exchange import Request, Response
 from impl.api.nodes_only import GOOD_S, NodesOnly
 from impl.cluster.secret import CHALLENGE, Secret
 
@@ -38,11 +38,11 @@ class Rig:
         self.served = 0
         self._handle = NodesOnly(SECRET, self.clock, Random()).guarded(self._serve)
 
-    async def _serve(self, request: Request) -> Answer:
+    async def _serve(self, request: Request) -> Response:
         self.served += 1
-        return Answer(200)
+        return Response(200)
 
-    def request(self, headers: dict[str, str]) -> Answer:
+    def request(self, headers: dict[str, str]) -> Response:
         request = Request("POST", TARGET, "", {name.encode(): value.encode() for name, value in headers.items()}, "r1")
         request.body = b""
         return asyncio.run(self._handle(request))  # type: ignore[arg-type]

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.api.http.connection import Connection
-from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.limits import HttpLimits
 from impl.api.tests.rig import Rig, both_ways, serving
 from impl.tests.waiting import until
@@ -138,11 +138,11 @@ def test_trailers_are_no_headers_whenever_they_come(way: str, trailers: dict[str
     async def story() -> None:
         seen: list[dict[bytes, bytes]] = []
 
-        async def handle(request: Request) -> Answer:
+        async def handle(request: Request) -> Response:
             seen.append(dict(request.headers))
             await request.body.read_all(10)  # type: ignore[union-attr]  # a chunked body is a stream
             seen.append(dict(request.headers))
-            return Answer(204)
+            return Response(204)
 
         async with serving(way, operation=Operation("seen", handle)) as rig, rig.client() as client:
             client.send(CHUNKED + b"1\r\na\r\n")

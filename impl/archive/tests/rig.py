@@ -31,12 +31,12 @@ class Clock:
 class Chance:
     """Always returns the same random number, and numbers its tokens."""
 
-    def __init__(self, chance: float = 0.5) -> None:
-        self._chance = chance
+    def __init__(self, jitter: float = 0.5) -> None:
+        self._rng = jitter
         self._tokens = 0
 
     def uniform(self) -> float:
-        return self._chance
+        return self._rng
 
     def token(self) -> str:
         self._tokens += 1

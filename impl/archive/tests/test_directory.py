@@ -269,9 +269,9 @@ def test_a_flipped_bit_anywhere_is_seen_by_whole_reads_and_by_ranges(at: int, bi
         for file in files:
             size_bytes = file.stat().st_size
             if at < size_bytes:
-                rotten = bytearray(file.read_bytes())
-                rotten[at] ^= 1 << bit
-                file.write_bytes(rotten)
+                corrupt = bytearray(file.read_bytes())
+                corrupt[at] ^= 1 << bit
+                file.write_bytes(corrupt)
                 break
             at -= size_bytes
         with pytest.raises(ArchiveCorrupted):

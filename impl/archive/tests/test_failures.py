@@ -26,7 +26,7 @@ from impl.errors import (
     RangeNotSatisfiable,
 )
 
-ANSWERS = (
+RESPONSES = (
     (503, "SlowDown", ArchiveThrottled),
     (429, "", ArchiveThrottled),
     (409, "ConditionalRequestConflict", ArchiveThrottled),
@@ -59,7 +59,9 @@ def answer(status: int, code: str, headers: dict[str, str] | None = None, to: st
     return ClientError({"Error": {"Code": code, "Message": "no"}, "ResponseMetadata": about}, to)
 
 
-@pytest.mark.parametrize(("status", "code", "kind"), ANSWERS, ids=lambda value: str(getattr(value, "__name__", value)))
+@pytest.mark.parametrize(
+    ("status", "code", "kind"), RESPONSES, ids=lambda value: str(getattr(value, "__name__", value))
+)
 def test_each_answer_has_its_meaning(status: int, code: str, kind: type[AmberioError]) -> None:
     error = as_archive_error(answer(status, code), "put_object a")
     assert type(error) is kind

@@ -149,9 +149,9 @@ def test_a_flipped_bit_is_never_the_end_of_a_whole_body(where: tuple[int, int]) 
         archive = archive_of(bucket)
         body = bytes(size_bytes)
         await archive.put("a", body, sha256=hashlib.sha256(body).hexdigest())
-        rotten = bytearray(body)
-        rotten[bit // 8] ^= 1 << bit % 8
-        bucket.objects["a"] = (bucket.objects["a"][0], bytes(rotten))
+        corrupt = bytearray(body)
+        corrupt[bit // 8] ^= 1 << bit % 8
+        bucket.objects["a"] = (bucket.objects["a"][0], bytes(corrupt))
         read = b""
         with pytest.raises(ArchiveCorrupted):
             async for piece in (await archive.get("a")).chunks:

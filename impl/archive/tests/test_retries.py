@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from impl.archive.retries import Breaker, Limits, RetryBudget, backoff_s
 
-LIMITS = Limits(retry_budget=5, retries_per_answer=0.25, failures_max=3, pause_s=1.0, pause_max_s=6.0)
+LIMITS = Limits(retry_budget=5, retries_per_response=0.25, failures_max=3, pause_s=1.0, pause_max_s=6.0)
 
 
 @given(st.lists(st.sampled_from(("take", "answered")), max_size=200))
@@ -20,7 +20,7 @@ def test_retries_are_never_more_than_the_budget_and_a_share_of_the_answers(event
         else:
             budget.answered()
             answers += 1
-        assert taken <= LIMITS.retry_budget + LIMITS.retries_per_answer * answers
+        assert taken <= LIMITS.retry_budget + LIMITS.retries_per_response * answers
         assert 0 <= budget.left <= LIMITS.retry_budget
 
 
@@ -102,10 +102,10 @@ def test_a_probe_that_nobody_waited_for_makes_room_for_another_at_once() -> None
 
 
 @given(st.integers(1, 2000), st.floats(0, 1, exclude_max=True))
-def test_the_wait_before_a_retry_grows_and_is_bounded(attempt: int, chance: float) -> None:
-    wait_s = backoff_s(LIMITS, attempt, chance)
+def test_the_wait_before_a_retry_grows_and_is_bounded(attempt: int, jitter: float) -> None:
+    wait_s = backoff_s(LIMITS, attempt, jitter)
     assert 0 <= wait_s <= LIMITS.backoff_max_s
-    assert wait_s <= backoff_s(LIMITS, attempt + 1, chance)
+    assert wait_s <= backoff_s(LIMITS, attempt + 1, jitter)
 
 
 def settle(breaker: Breaker, now_s: float, *, is_alive: bool | None) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from impl.bodies import codec, shard
 from impl.bodies.backends import BACKENDS
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 from impl.model import Code, PartRef
 from impl.protocol.striping import is_decodable, sources
 from impl.storage.parts import sha256
@@ -92,28 +92,28 @@ def test_a_shard_with_any_bit_flipped_or_any_end_cut_is_refused(code: Code, body
     bit = data.draw(st.integers(0, 8 * len(file) - 1))
     flipped = (int.from_bytes(file) ^ 1 << bit).to_bytes(len(file))
     for spoilt in (flipped, file[: bit // 8], file + b"\0"):
-        with pytest.raises(BadBytes):
+        with pytest.raises(ChecksumMismatch):
             shard.parse(one.name, spoilt)
 
 
 def test_a_shard_under_the_name_of_another_is_refused() -> None:
     first, second, *_ = shard.split(stripe_of(CODES[0], bytes(64)), [bytes(64)])
     assert first.content == second.content
-    with pytest.raises(BadBytes):
+    with pytest.raises(ChecksumMismatch):
         shard.parse(second.name, b"".join(first.chunks()))
 
 
 def test_a_rebuilt_shard_is_compared_with_what_the_writer_computed() -> None:
     shards = shard.split(stripe_of(CODES[0], b"a" * 64), [b"a" * 64])
     lying = shards[4]._replace(content=bytes(16))
-    with pytest.raises(BadBytes, match="do not decode to what was written"):
+    with pytest.raises(ChecksumMismatch, match="do not decode to what was written"):
         shard.rebuilt([*shards[1:4], lying], [0])
 
 
 def test_shards_of_two_writings_are_not_put_together() -> None:
     stripe = stripe_of(CODES[0], b"a" * 64)
     right, forged = shard.split(stripe, [b"a" * 64]), shard.split(stripe, [b"b" * 64])
-    with pytest.raises(BadBytes, match="not of one writing"):
+    with pytest.raises(ChecksumMismatch, match="not of one writing"):
         shard.rebuilt([forged[0], *right[1:4]], range(4))
 
 

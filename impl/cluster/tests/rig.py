@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from contextlib import asynccontextmanager
 
 from impl.cluster import wire
-from impl.cluster.disk_generations import Lives
+from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
@@ -83,16 +83,16 @@ class RegistersDouble:
 class KnownDouble:
     """What a node's disk knows of lives; `gate` holds what is to be learnt while unset."""
 
-    def __init__(self, life: int = 1, **lives: int) -> None:
-        self.life = life
-        self.is_initialised = life > 0
-        self.lives = dict(lives)
+    def __init__(self, disk_generation: int = 1, **disk_generations: int) -> None:
+        self.disk_generation = disk_generation
+        self.is_initialised = disk_generation > 0
+        self.disk_generations = dict(disk_generations)
         self.gate = asyncio.Event()
         self.gate.set()
 
-    async def learn(self, node: str, life: int) -> None:
+    async def learn(self, node: str, disk_generation: int) -> None:
         await self.gate.wait()
-        self.lives[node] = max(life, self.lives.get(node, 0))
+        self.disk_generations[node] = max(disk_generation, self.disk_generations.get(node, 0))
 
 
 class PartsDouble:
@@ -178,8 +178,8 @@ class Answering:
         """This node reaches no other node."""
         return False
 
-    def leave_earlier(self, node: str, life: int) -> None:
-        self.left.append((node, life))
+    def leave_earlier(self, node: str, disk_generation: int) -> None:
+        self.left.append((node, disk_generation))
 
     async def stop(self) -> None:
         self._listening.close()
@@ -202,7 +202,7 @@ def endpoint_of(
     return Endpoint(
         identity,
         secret,
-        Lives(known),
+        DiskGenerations(known),
         Liveness(Hello(identity.node_id, identity.incarnation), others, LoopClock()),
         clock=clock or LoopClock(),
         random=RealRandom(),

@@ -41,7 +41,7 @@ def test_a_first_life_is_durable_at_both_ends_before_any_message(slow: str) -> N
             requester.gate.set()
             answerer.gate.set()
             await until(lambda: is_up(peers) and answering.dialled == ["n1", "n1"])
-            assert requester.lives == {"n2": 1} and answerer.lives == {"n1": 1}
+            assert requester.disk_generations == {"n2": 1} and answerer.disk_generations == {"n1": 1}
 
     run_in_idle_time(story())
 
@@ -73,7 +73,9 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
             await asyncio.sleep(0.2)
             assert not is_up(peers)
         assert {event for event, _, _ in logged} == {"refused a link", "cannot link to a node"} and len(logged) == 2
-        assert any(reason == "life" and " is an earlier disk of n" in text for _, reason, text in logged), logged
+        assert any(reason == "disk_generation" and " is an earlier disk of n" in text for _, reason, text in logged), (
+            logged
+        )
 
     run_in_idle_time(story())
 
@@ -83,15 +85,17 @@ def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
         requester, answerer = KnownDouble(2, n2=1), KnownDouble(1, n1=1)
         async with linked(requester, answerer) as (peers, answering):
             await until(lambda: is_up(peers))
-            assert answerer.lives == {"n1": 1}
+            assert answerer.disk_generations == {"n1": 1}
             introduced = []
 
-            def on_meet(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-                assert answerer.lives == {"n1": 2} and answering.left == [("n1", 2)], "durable, and left, by now"
+            def on_fence_disk(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
+                assert answerer.disk_generations == {"n1": 2} and answering.left == [("n1", 2)], (
+                    "durable, and left, by now"
+                )
                 introduced.append((node, cause, slots))
                 return "n2.1.9"
 
-            answering.server.on_meet = on_meet
+            answering.server.on_fence_disk = on_fence_disk
             assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9"
             answering.left.clear()
             assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", "to meet again does no harm"
@@ -139,13 +143,13 @@ def test_an_uninitialised_node_may_ask_which_life_is_known_and_nothing_else() ->
     async def story() -> None:
         async with linked(KnownDouble(0), KnownDouble(1, n1=4)) as (peers, answering):
             await until(lambda: is_up(peers))
-            assert (await peers.ask_life("n2", 5.0)).life == 4
+            assert (await peers.ask_disk_generation("n2", 5.0)).disk_generation == 4
             assert not answering.dialled, "it is not there yet"
             with pytest.raises(PeerError):
                 await peers._control["n2"].converse(Kind.DIGESTS, b"", 5.0)
             with pytest.raises(PeerError):
                 await peers.meet("n2", 5, "", None, 5.0)
-            assert answering.known.lives == {"n1": 4}
+            assert answering.known.disk_generations == {"n1": 4}
 
     run_in_idle_time(story())
 
@@ -154,7 +158,7 @@ def test_an_uninitialised_node_admits_only_other_uninitialised_nodes() -> None:
     async def story() -> None:
         async with linked(KnownDouble(0), KnownDouble(0)) as (peers, _):
             await until(lambda: is_up(peers))
-            assert (await peers.ask_life("n2", 5.0)).life == 0
+            assert (await peers.ask_disk_generation("n2", 5.0)).disk_generation == 0
         async with linked(KnownDouble(1), KnownDouble(0)) as (peers, _):
             await asyncio.sleep(0.2)
             assert not is_up(peers)

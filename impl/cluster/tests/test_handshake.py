@@ -15,9 +15,9 @@ NONCES = ("1" * 32, "2" * 32)
 
 
 def hello(
-    sender: str = "n1", receiver: str = "n2", cluster: str = "c0ffee", nonce: str = NONCES[0], life: int = 1
+    sender: str = "n1", receiver: str = "n2", cluster: str = "c0ffee", nonce: str = NONCES[0], disk_generation: int = 1
 ) -> Hello:
-    return Hello(cluster, sender, receiver, "control", 7, life, nonce)
+    return Hello(cluster, sender, receiver, "control", 7, disk_generation, nonce)
 
 
 def received(request: bytes) -> dict[bytes, bytes]:
@@ -56,9 +56,9 @@ def test_the_keys_of_two_sessions_differ_if_either_nonce_does() -> None:
         (hello("n2"), SECRET, "name", "'n2' is not one of the other nodes"),
         (hello(receiver="n3"), SECRET, "address", "this is n2, and the caller dialled 'n3'"),
         (hello(nonce=""), SECRET, "version", "one version"),
-        (hello(life=2**43), SECRET, "version", "one version"),
+        (hello(disk_generation=2**43), SECRET, "version", "one version"),
     ],
-    ids=["secret", "cluster", "name", "reflected", "address", "nonce", "life"],
+    ids=["secret", "cluster", "name", "reflected", "address", "nonce", "disk_generation"],
 )
 def test_each_refusal_gives_both_operators_the_reason_and_the_remedy(
     request_of: Hello, secret: Secret, reason: str, text: str
@@ -85,14 +85,14 @@ def test_whatever_else_answers_is_named_another_version_in_printable_text(head: 
 def test_any_byte_changed_in_either_greeting_ends_the_handshake(data: st.DataObject) -> None:
     dialling = Dialling(SECRET, hello())
     request = dialling.request("host")
-    is_answer = data.draw(st.booleans())
-    head = answer(request).answer if is_answer else request
+    is_response = data.draw(st.booleans())
+    head = answer(request).answer if is_response else request
     sent, proof = head.index(HELLO) + len(HELLO) + 2, head.index(PROOF) + len(PROOF) + 2
     at = data.draw(st.sampled_from((*range(sent, head.index(b"\r\n", sent)), *range(proof, len(head) - 4))))
     changed = bytearray(head)
     changed[at] = data.draw(st.integers(33, 126).filter(lambda byte: byte != head[at]))
     with pytest.raises(LinkRefused):
-        if is_answer:
+        if is_response:
             dialling.answered(bytes(changed).removesuffix(b"\r\n\r\n"))
         else:
             answer(bytes(changed))

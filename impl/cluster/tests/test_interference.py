@@ -204,13 +204,13 @@ def test_a_part_that_was_altered_on_its_way_is_not_kept_and_ends_the_link() -> N
 
 
 def test_only_a_node_itself_may_announce_its_new_life() -> None:
-    """A forged Meet would exclude a healthy node for good; so would one of a node that is not well."""
+    """A forged FenceDisk would exclude a healthy node for good; so would one of a node that is not well."""
 
     async def story(peers: Peers, answering: Answering, between: Between) -> None:
-        for meet in (wire.Meet("n3", 2, "", None), wire.Meet("n1", 2, "", None)):
+        for meet in (wire.FenceDisk("n3", 2, "", None), wire.FenceDisk("n1", 2, "", None)):
             with pytest.raises(PeerError, match="is gone"):
-                await peers._control["n2"].converse(Kind.MEET, wire.encode(meet), 5.0)
+                await peers._control["n2"].converse(Kind.FENCE_DISK, wire.encode(meet), 5.0)
             await until(lambda: is_up(peers))
-        assert answering.known.lives == {"n1": 1}
+        assert answering.known.disk_generations == {"n1": 1}
 
     play(story)

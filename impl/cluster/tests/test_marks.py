@@ -15,7 +15,7 @@ from impl.protocol.rejoining import may_count
 class Kept:
     """The disks of a node, of which the first may have come further."""
 
-    life = 1
+    disk_generation = 1
     is_restored = False
 
     def __init__(self, **known: int) -> None:

@@ -229,7 +229,9 @@ def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: 
     async def story(peers: Peers, answering: Answering) -> None:
         answers = Answers()
         monkeypatch.setattr(
-            answering.server, "_answer", lambda link, number, reply: link.send(Kind.ANSWER, number, b"\x93\x01\x02\x03")
+            answering.server,
+            "_answer",
+            lambda link, number, reply: link.send(Kind.RESPONSE, number, b"\x93\x01\x02\x03"),
         )
         answers.ask(peers, "now")
         await answers.all_in()

@@ -18,7 +18,7 @@ from impl.storage.log.engine import Row
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 32 * 1024 * 1024
 ATTEMPTS_MAX: Final = 5
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class Cold:
@@ -35,7 +35,7 @@ class Cold:
         self._trace = trace
         self._indexes: dict[Run, Index] = {}
         self._blocks: OrderedDict[tuple[Run, int], tuple[list[Row], int]] = OrderedDict()
-        self._room_bytes = cache_bytes
+        self._free_bytes = cache_bytes
 
     async def refresh(self) -> tuple[Manifest, str | None]:
         """Read the manifest; returns it with its etag, which is None if there is none yet."""
@@ -60,7 +60,7 @@ class Cold:
                 self._trace.emit("Manifest", **traced(manifest))
                 self._trace.emit("Advance", version=manifest.version)
 
-    async def consult(self, purged: int, at: int, look: Callable[[Sequence[Run]], Awaitable[Answer]]) -> Answer:
+    async def consult(self, purged: int, at: int, look: Callable[[Sequence[Run]], Awaitable[T]]) -> T:
         """Apply `look` to the runs that have the entries up to `purged`, for a read at `at`.
 
         It is repeated if a compaction replaces them meanwhile. Raises HistoryExpired, LogGap.
@@ -139,9 +139,9 @@ class Cold:
         rows = rows_of(await self._bytes(run, block.start, block.end), run.name)
         if place not in self._blocks:
             self._blocks[place] = (rows, size_bytes := sum(map(size_of, rows)))
-            self._room_bytes -= size_bytes
-        while self._room_bytes < 0:
-            self._room_bytes += self._blocks.popitem(last=False)[1][1]
+            self._free_bytes -= size_bytes
+        while self._free_bytes < 0:
+            self._free_bytes += self._blocks.popitem(last=False)[1][1]
         return rows
 
     async def _bytes(self, run: Run, start: int, end: int) -> bytes:

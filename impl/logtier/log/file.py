@@ -17,7 +17,7 @@ from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.wal import Wal
 
 SEGMENT_BYTES: Final = 16 * 1024 * 1024
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class _Batch(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -146,7 +146,7 @@ class Contents:
 
 
 class FileLog:
-    """See `face.Log`. Only one process may use the files. After a failure of the disk, the next call reads it anew."""
+    """See `interface.Log`. Only one process may use the files. After a disk error, the next call reads it anew."""
 
     def __init__(self, files: Files, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files
@@ -201,7 +201,7 @@ class FileLog:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
-    async def _run(self, call: Callable[[Contents], Answer]) -> Answer:
+    async def _run(self, call: Callable[[Contents], T]) -> T:
         answer, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
         if last > self._last:
             self._last = last
@@ -209,7 +209,7 @@ class FileLog:
             self._grown = asyncio.Event()
         return answer
 
-    def _on_thread(self, call: Callable[[Contents], Answer]) -> tuple[Answer, int]:
+    def _on_thread(self, call: Callable[[Contents], T]) -> tuple[T, int]:
         try:
             contents = self._contents = self._contents or Contents(self._files, self._segment_bytes)
         except (Corrupt, OSError) as error:

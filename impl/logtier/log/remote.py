@@ -37,7 +37,7 @@ _ARGUMENTS: Final[dict[str, Any]] = {
 }
 _BROKEN: Final = (OSError, EOFError, msgspec.DecodeError)
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 log = structlog.get_logger(__name__)
 
@@ -55,7 +55,7 @@ class LogServer:
         try:
             if self._connections < CONNECTIONS_MAX:
                 await self._admit(reader, writer)
-                await self._answer_calls(reader, writer)
+                await self._serve_calls(reader, writer)
         except PermissionError as error:
             log.warning("a client was refused", client=writer.get_extra_info("peername"), reason=str(error))
         except _BROKEN:
@@ -73,7 +73,7 @@ class LogServer:
         finally:
             self._greeting.pop(writer, None)
 
-    async def _answer_calls(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_calls(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._connections += 1
         try:
             while not reader.at_eof():
@@ -94,7 +94,7 @@ class LogServer:
 
 
 class RemoteLog:
-    """See `face.Log`. It keeps as many connections as it had calls at once."""
+    """See `interface.Log`. It keeps as many connections as it had calls at once."""
 
     def __init__(self, host: str, port: int, secret: str, timeout_s: float) -> None:
         self._host = host
@@ -131,7 +131,7 @@ class RemoteLog:
         while self._idle:
             self._idle.pop()[1].close()
 
-    async def _call(self, answer: type[Answer], name: str, *arguments: object, more_s: float = 0.0) -> Answer:
+    async def _call(self, answer: type[T], name: str, *arguments: object, more_s: float = 0.0) -> T:
         reader, writer = await self._connection()
         with contextlib.ExitStack() as on_failure:
             on_failure.callback(writer.close)

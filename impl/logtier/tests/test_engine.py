@@ -26,32 +26,28 @@ def newest(log: list[Row], key: str, at: int) -> Row | None:
 
 @settings(max_examples=60, deadline=None)
 @given(steps, st.randoms(use_true_random=True))
-def test_a_read_is_exact_or_its_answer_was_purged(
-    steps: list[list[tuple[str, int]] | str], chance: random.Random
-) -> None:
+def test_a_read_is_exact_or_its_answer_was_purged(steps: list[list[tuple[str, int]] | str], rng: random.Random) -> None:
     log: list[Row] = []
     with tempfile.TemporaryDirectory(dir=QUICK) as directory, closing(RealFiles(Path(directory))) as files:
         engine = Engine(files, SMALL)
         for step in steps:
             purged = engine.state.purged
             if step == "purge":
-                engine.purge(archived := chance.randint(purged, len(log)), 0, lambda key: key == "b")
+                engine.purge(archived := rng.randint(purged, len(log)), 0, lambda key: key == "b")
                 assert engine.state.purged == archived
             elif step == "keep":
-                looked_at = chance.randint(0, purged)
+                looked_at = rng.randint(0, purged)
                 engine.keep([row for key in KEYS if (row := newest(log, key, looked_at))], looked_at)
             elif step == "checkpoint":
                 engine.pager.checkpoint()
             elif step == "restart":
                 engine = Engine(files, SMALL)
             elif isinstance(step, list):
-                log += [
-                    Row(key, seq, seq, chance.randbytes(size)) for seq, (key, size) in enumerate(step, len(log) + 1)
-                ]
+                log += [Row(key, seq, seq, rng.randbytes(size)) for seq, (key, size) in enumerate(step, len(log) + 1)]
                 engine.apply(log)
             assert engine.pager.pool.size_bytes <= SMALL.pool_bytes
             assert engine.read("b", len(log)) == newest(log, "b", len(log))
-            at = chance.randint(0, len(log))
+            at = rng.randint(0, len(log))
             for key in KEYS:
                 found, exact = engine.read(key, at), newest(log, key, at)
                 assert found == exact or (found is None and exact is not None and exact.seq <= engine.state.purged)
@@ -74,8 +70,8 @@ def test_the_disk_is_bounded_while_entries_are_purged(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", ["wal", "pages", "checkpoint"])
 def test_a_flipped_bit_is_noticed_or_leaves_an_earlier_state(kind: str) -> None:
-    chance, noticed = random.Random(kind), 0
-    log = [Row(KEYS[seq % 4], seq, seq, chance.randbytes(200)) for seq in range(1, 13)]
+    rng, noticed = random.Random(kind), 0
+    log = [Row(KEYS[seq % 4], seq, seq, rng.randbytes(200)) for seq in range(1, 13)]
     for _ in range(30):
         with tempfile.TemporaryDirectory(dir=QUICK) as directory, closing(RealFiles(Path(directory))) as files:
             engine = Engine(files, SMALL)
@@ -83,9 +79,9 @@ def test_a_flipped_bit_is_noticed_or_leaves_an_earlier_state(kind: str) -> None:
                 engine.apply([row])
                 if row.seq in (4, 8):
                     engine.pager.checkpoint()
-            name = chance.choice([name for name in files.names() if name.startswith(kind)])
-            offset = chance.randrange(files.size_bytes(name))
-            files.write(name, offset, bytes([files.read(name, offset, 1)[0] ^ 1 << chance.randrange(8)]))
+            name = rng.choice([name for name in files.names() if name.startswith(kind)])
+            offset = rng.randrange(files.size_bytes(name))
+            files.write(name, offset, bytes([files.read(name, offset, 1)[0] ^ 1 << rng.randrange(8)]))
             noticed += 1
             with suppress(Corrupt):
                 engine = Engine(files, SMALL)

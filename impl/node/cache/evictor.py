@@ -35,7 +35,7 @@ from impl.node.maintenance.garbage_collector import of_uploads
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.tiering import evict_after_ms, may_evict
-from impl.storage.interface import Upkeep
+from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
 from impl.storage.uses import Part
 from impl.trace import Tracer
@@ -47,10 +47,10 @@ REST_MOST_S: Final = 30.0
 LOW_MARK: Final = 0.9
 """Evict down to this share of the limit, so that not every new part triggers a pass."""
 FILES_MAX: Final = 100_000
-SLOTS_AT_ONCE: Final = 64
+SLOT_CONCURRENCY: Final = 64
 PAGE: Final = 500
 PAGE_REST_S: Final = 0.005
-PARTS_AT_ONCE: Final = 16
+PART_CONCURRENCY: Final = 16
 """Parts about whose paths the archive is asked concurrently."""
 UNCONFIRMED_MAX: Final = 64
 """A pass ends once the archive has not confirmed so many paths."""
@@ -81,7 +81,7 @@ class Evictor(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Upkeep,
+        store: Maintenance,
         parts: PartStore,
         lister: Lister,
         tracer: Tracer,
@@ -173,7 +173,9 @@ class Evictor(Collector):
 
     async def _measure(self) -> dict[Part, int]:
         """Add up the sizes of all parts. Returns those of about FILES_MAX, from where the last pass left off."""
-        batches = [self._slots[first : first + SLOTS_AT_ONCE] for first in range(0, len(self._slots), SLOTS_AT_ONCE)]
+        batches = [
+            self._slots[first : first + SLOT_CONCURRENCY] for first in range(0, len(self._slots), SLOT_CONCURRENCY)
+        ]
         sizes: dict[Part, int] = {}
         size_bytes = 0
         for slots in batches[self._first_batch :] + batches[: self._first_batch]:
@@ -192,7 +194,7 @@ class Evictor(Collector):
         while after is not None:
             page = await self._store.registers_with_parts(after, PAGE)
             after = page.next_after
-            unreadable |= {self._locate(row.path)[0] for row in page.rotten}
+            unreadable |= {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:
                 if register.head is None or path.startswith(UPLOAD_PARTS_START):
                     continue
@@ -222,7 +224,7 @@ class Evictor(Collector):
                 break
             if not candidate.paths <= asked:
                 paths = sorted(
-                    {path for part in going[at : at + PARTS_AT_ONCE] for path in candidates[part].paths} - asked
+                    {path for part in going[at : at + PART_CONCURRENCY] for path in candidates[part].paths} - asked
                 )
                 reasons = await asyncio.gather(*map(self._why_unconfirmed, paths))
                 unconfirmed |= {path: reason for path, reason in zip(paths, reasons, strict=True) if reason}
@@ -274,7 +276,7 @@ class Evictor(Collector):
                     is_uploading=is_uploading,
                     was_generation=register.generation,
                     was_archived=register.archived,
-                    was_settled=register.is_settled,
+                    was_finalized=register.is_finalized,
                 )
             )
         return True

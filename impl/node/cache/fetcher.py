@@ -21,7 +21,7 @@ from impl.errors import (
     ArchiveCorrupted,
     ArchiveRefused,
     ArchiveUnavailable,
-    BadBytes,
+    ChecksumMismatch,
     NeverWritten,
     NotInArchive,
     RangeNotSatisfiable,
@@ -109,7 +109,7 @@ class Fetcher(Collector):
         etag = _archived_etag(head)
         digest = await self._store.imported_part(path, etag, number)
         if digest is not None:
-            with contextlib.suppress(NeverWritten, BadBytes):
+            with contextlib.suppress(NeverWritten, ChecksumMismatch):
                 return await self._kept.get(slot, digest)
         first = number * PART_BYTES
         last = min(first + PART_BYTES, head.stored_bytes)

@@ -95,7 +95,7 @@ class Importer:
         self._liveness = liveness
         self._clock = clock
         self._limit = asyncio.Semaphore(AT_ONCE)
-        self.task = BackgroundTask("import", self._look, self._rest, rests_first=False)
+        self.task = BackgroundTask("import", self._look, self._rest, waits_first=False)
         self._buckets: dict[str, bool] = {}
         self.progress = Progress(is_done=not scan.enabled)
         self.trouble: str | None = None

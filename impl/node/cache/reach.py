@@ -30,12 +30,12 @@ class Reach:
         self._archive = tier.archive
         self._store = store
         self._was_there = was_there
-        self._has_answered = False
+        self._has_responded = False
         self.trouble: str | None = None
 
     async def look(self) -> None:
         """Probe the archive, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
-        if self._has_answered and self.trouble is None:
+        if self._has_responded and self.trouble is None:
             return
         try:
             await self._archive.list(self._settings.key_prefix, None, 1)
@@ -44,7 +44,7 @@ class Reach:
             return
         if self.trouble is not None:
             log.info("the archive answers again")
-        self._has_answered, self.trouble = True, None
+        self._has_responded, self.trouble = True, None
         if not self._was_there:
             await self._store.remember(key_of(self._settings), 1)
             self._was_there = True

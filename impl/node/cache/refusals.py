@@ -32,12 +32,12 @@ from impl.errors import (
     Overloaded,
     PeerError,
 )
-from impl.model import SetAside
+from impl.model import Quarantine
 from impl.node.cache.shipper import Shipped, Shipper
 from impl.node.cache.tier import Tier
 from impl.node.topology import Topology
 from impl.protocol.messages import Refused
-from impl.protocol.tiering import on_set_aside
+from impl.protocol.tiering import on_quarantine
 from impl.storage.interface import ArchiveQueue
 
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
@@ -81,11 +81,11 @@ class Refusals:
         self._failures: dict[str, int] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
-        """A head was not shipped. If waiting will not help, set it aside, and return True. Raises as `set_aside`."""
+        """A head was not shipped. If waiting will not help, set it aside, and return True. Raises as `quarantined`."""
         if not await self._is_for_good(path, error):
             return False
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
-        if await self.set_aside(path, generation, reason):
+        if await self.quarantined(path, generation, reason):
             log.warning("set aside: the archive does not take it", path=path, reason=reason)
         return True
 
@@ -115,23 +115,23 @@ class Refusals:
         """Forget the failures of a path: the archive has taken it."""
         self._failures.pop(path, None)
 
-    async def set_aside(self, path: str, generation: int, reason: str, is_dropped: bool = False) -> bool:
+    async def quarantined(self, path: str, generation: int, reason: str, is_dropped: bool = False) -> bool:
         """Stop waiting for this head to be shipped, here and on the other replicas; False if there is a newer one.
 
         Raises DiskFull, DiskFailed, Overloaded, InternalError.
         """
         self._failures.pop(path, None)
-        why = SetAside(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped)
+        why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped)
         slot, group = self._locate(path)
-        committed = await self._store.apply(path, slot, partial(on_set_aside, generation=generation, why=why))
+        committed = await self._store.apply(path, slot, partial(on_quarantine, generation=generation, why=why))
         if committed.taken:
             others = [node for node in group.nodes if node != self._node_id]
             self._peers.report_refused(others, Refused(path, generation, why))
         return committed.taken
 
-    async def named(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+    async def named(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next `limit` paths that are set aside here, and why."""
-        return await self._store.set_aside(after, limit)
+        return await self._store.quarantined(after, limit)
 
     async def retry(self, path: str) -> Shipped:
         """Ship a path now. Raises what Shipper does, and NeverWritten."""
@@ -143,18 +143,18 @@ class Refusals:
     async def drop(self, path: str) -> int:
         """Give up archiving a path's head for good; returns its generation.
 
-        Raises NeverWritten if it is not set aside here, and what `set_aside` does.
+        Raises NeverWritten if it is not set aside here, and what `quarantined` does.
         """
         register = await self._store.read(path)
-        if register.set_aside is None:
+        if register.quarantined is None:
             raise NeverWritten(f"{path!r} is not set aside on this node; GET /_/api/v1/archive names what is")
-        await self.set_aside(path, register.generation, register.set_aside.reason, is_dropped=True)
+        await self.quarantined(path, register.generation, register.quarantined.reason, is_dropped=True)
         return register.generation
 
     async def retry_due(self) -> None:
         """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError."""
         after = ""
-        while page := await self._store.set_aside(after, PAGE):
+        while page := await self._store.quarantined(after, PAGE):
             for path, why in page:
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
                 if is_ours and not why.is_dropped and not await self._is_over(path):

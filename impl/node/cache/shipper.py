@@ -1,4 +1,4 @@
-"""Ships the head of one path to the archive, and records what the archive holds. Spec: Look, Ship, Confirm.
+"""Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Ship, Confirm.
 
 Any node may ship any path, and two may do so at once: a shipment replaces only what its sender saw in the archive, so
 one of the two is refused and looks again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides when
@@ -28,7 +28,7 @@ from impl.node.coordinator.uploads import Uploads
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.messages import Archived
-from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_doubt, on_settle, way_of
+from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_finalize, on_invalidate, way_of
 from impl.storage.interface import Registers
 from impl.storage.steps import Committed
 from impl.trace import Tracer
@@ -114,15 +114,15 @@ class Shipper:
             shipped = await self._ship(path, known, may_send=True)
             assert shipped is not None  # it may send
             self._tracer.emit(
-                events.Answer(
+                events.Respond(
                     path=path,
                     cause=tuple(filter(None, (known.event, shipped.event))),
                     generation=known.head.generation if known.head else 0,
                 )
             )
 
-    async def settle(self, path: str, archived: int, waited_s: float) -> bool | None:
-        """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Settle, Doubt).
+    async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
+        """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
 
         True if the archive still holds it. False if not: then it is shipped again. None if there is a newer head.
         """
@@ -135,18 +135,18 @@ class Shipper:
                 return None
             slot, _ = self._locate(path)
             if not looked.is_held:
-                doubt = partial(on_doubt, path=path, generation=archived, cause=looked.event)
+                doubt = partial(on_invalidate, path=path, generation=archived, cause=looked.event)
                 await self._store.apply(path, slot, doubt)
                 return False
-            settle = partial(
-                on_settle,
+            finalize = partial(
+                on_finalize,
                 path=path,
                 generation=archived,
                 waited_s=waited_s,
-                request_life_s=self._settings.request_life_s,
+                request_lifetime_s=self._settings.request_lifetime_s,
                 cause=looked.event,
             )
-            committed = await self._store.apply(path, slot, settle)
+            committed = await self._store.apply(path, slot, finalize)
             if committed.taken:
                 self._report(path, committed)
             return True
@@ -169,7 +169,7 @@ class Shipper:
             if looked is None:
                 continue
             if looked.is_held:
-                return await self._confirm(path, looked.head.generation, "look", looked.event)
+                return await self._confirm(path, looked.head.generation, "probe", looked.event)
             if not may_send:
                 return None
             try:
@@ -193,7 +193,7 @@ class Shipper:
 
     def _left_s(self, began_s: float) -> float:
         """How long a head read at `began_s` may still be sent. Half a request life later, no request is left."""
-        return began_s + self._settings.request_life_s / 2 - self._clock.monotonic_s()
+        return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
     async def _look(self, path: str, known: Known, head: Head) -> Looked | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
@@ -206,7 +206,7 @@ class Shipper:
                 return None
         seen = as_ours(head, seen)
         event = self._tracer.emit(
-            events.Look(
+            events.Probe(
                 path=path,
                 cause=tuple(filter(None, (known.event, seen.ship))),
                 accepted=known.accepted,
@@ -245,8 +245,8 @@ class Shipper:
                 found_generation=seen.generation,
                 condition="etag_is" if seen.is_present else "absent",
                 condition_etag=seen.etag,
-                waited_ms=int((self._settings.request_life_s / 2 - left_s) * 1000),
-                request_life_ms=int(self._settings.request_life_s * 1000),
+                waited_ms=int((self._settings.request_lifetime_s / 2 - left_s) * 1000),
+                request_lifetime_ms=int(self._settings.request_lifetime_s * 1000),
             )
         )
         self._tracer.flush()
@@ -265,8 +265,8 @@ class Shipper:
 
     def _too_slow(self, path: str) -> ArchiveUnavailable:
         return ArchiveUnavailable(
-            f"{path!r} took longer to ship than {self._settings.request_life_s / 2:g} s; is the archive slow? "
-            "raise archive.request_life_s for objects that need so long"
+            f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the archive slow? "
+            "raise archive.request_lifetime_s for objects that need so long"
         )
 
     async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
@@ -293,7 +293,7 @@ class Shipper:
         if trailer := encrypted.trailer(head):
             yield trailer
 
-    async def _confirm(self, path: str, generation: int, by: Literal["ship", "look"], event: str) -> Shipped:
+    async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> Shipped:
         """Record, here and on the other replicas, that the archive holds a generation."""
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
@@ -305,7 +305,7 @@ class Shipper:
 
     def _report(self, path: str, committed: Committed) -> None:
         register = committed.register
-        archived = Archived(path, register.archived, register.is_settled, committed.event_id)
+        archived = Archived(path, register.archived, register.is_finalized, committed.event_id)
         self._peers.report_archived([node for node in self._locate(path)[1].nodes if node != self._node_id], archived)
 
     @contextlib.asynccontextmanager

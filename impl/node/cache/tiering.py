@@ -22,7 +22,7 @@ from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
     ArchiveRefused,
-    BadBytes,
+    ChecksumMismatch,
     InvalidArgument,
     KeyTooLong,
     NotArchived,
@@ -39,7 +39,7 @@ from impl.node.cache.reach import Reach
 from impl.node.cache.refusals import Refusals
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import Tier
-from impl.node.cache.write_back import Archivist
+from impl.node.cache.write_back import WriteBackScheduler
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import Known
 from impl.node.coordinator.uploads import Source
@@ -61,7 +61,7 @@ log = structlog.get_logger(__name__)
 class Lag(msgspec.Struct, frozen=True):
     """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
 
-    `set_aside` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
+    `quarantined` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
     not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
     first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
     """
@@ -69,7 +69,7 @@ class Lag(msgspec.Struct, frozen=True):
     pending: int
     pending_bytes: int
     oldest_s: float
-    set_aside: int
+    quarantined: int
     shipping_failures: int
     circuit: str
     trouble: str | None
@@ -87,7 +87,7 @@ class Indexed(msgspec.Struct, frozen=True):
     path: str
     head: Head
     archived: int
-    is_settled: bool
+    is_finalized: bool
     target: str
     here: frozenset[str]
 
@@ -97,7 +97,7 @@ class Exchange:
     """What moves objects between this node and the archive; `tasks` are those of its parts that run by themselves."""
 
     shipper: Shipper
-    archivist: Archivist
+    write_back: WriteBackScheduler
     refusals: Refusals
     reach: Reach
     fetcher: Fetcher
@@ -113,7 +113,7 @@ class Tiering(Collector):
         self._settings = tier.settings
         self._archive = tier.archive
         self._shipper = exchange.shipper
-        self._archivist = exchange.archivist
+        self._write_back = exchange.write_back
         self.refusals = exchange.refusals
         self._reach = exchange.reach
         self._fetcher = exchange.fetcher
@@ -133,7 +133,7 @@ class Tiering(Collector):
 
     def ships(self) -> int:
         """Shipments in progress."""
-        return self._archivist.ships
+        return self._write_back.ships
 
     def start(self) -> None:
         """Start shipping, settling and evicting in the background."""
@@ -145,7 +145,7 @@ class Tiering(Collector):
         await self.importer.close()
         for task in self.tasks:
             await task.close()
-        await self._archivist.close()
+        await self._write_back.close()
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
@@ -156,7 +156,7 @@ class Tiering(Collector):
         except TimeoutError:
             log.warning("the archive does not answer; what was under way there is given up", waited_s=CLOSE_S)
 
-    def check_room(self, path: str) -> None:
+    def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
         mode = self._settings.mode_of(path)
         if mode != "none" and self._settings.excess_bytes(path) > 0:
@@ -168,7 +168,7 @@ class Tiering(Collector):
     def check_backlog(self, path: str) -> None:
         """Raises Overloaded if the path is written back, and the backlog is too large."""
         if self._settings.mode_of(path) == "write_back":
-            self._archivist.check_room()
+            self._write_back.check_free_space()
 
     def may_be_elsewhere(self, path: str) -> bool:
         """May a body be in the archive and on no disk?"""
@@ -182,7 +182,7 @@ class Tiering(Collector):
         """The bytes [start, end) of an imported body.
 
         Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster, and
-        BadBytes if for any other reason.
+        ChecksumMismatch if for any other reason.
         """
         try:
             async for piece in self._fetcher.imported(path, slot, head, start, end):
@@ -191,7 +191,7 @@ class Tiering(Collector):
             now = await self.look_for(path)
             if now is not None and now.is_imported:
                 # a client would take the archive's 404 or 412 for the answer to its own request
-                raise BadBytes(
+                raise ChecksumMismatch(
                     f"{path!r} was replaced or deleted in the archive after its import ({error}); write it anew"
                 ) from error
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
@@ -211,7 +211,7 @@ class Tiering(Collector):
         `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
         is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and set aside.
         """
-        head = present(chosen.result.head)  # a deletion is forgotten only once it is settled in the archive
+        head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
         # a change of an imported object's tags stays here, as its body is only in the archive
         if self._settings.mode_of(path) != "write_through" or head is None or head.is_imported:
             return
@@ -270,7 +270,7 @@ class Tiering(Collector):
     async def verify(self, path: str, generation: int) -> bool:
         """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
 
-        Raises BadBytes if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
+        Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
         """
         head = await self.look_for(path)
         if head is None or head.deleted or head.generation != generation:
@@ -280,7 +280,7 @@ class Tiering(Collector):
         except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
             if await self.look_for(path) != head:
                 return False
-            raise BadBytes(f"the archive has no intact copy: {error}") from error
+            raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
         return True
 
     async def envelope(self, path: str) -> str:
@@ -300,7 +300,7 @@ class Tiering(Collector):
         return self._settings.evict_above_bytes > 0
 
     def evict_transitioned(self) -> None:
-        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is settled."""
+        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
         self._evictor.looks_for_transitioned = True
 
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[Indexed], str | None]:
@@ -315,19 +315,19 @@ class Tiering(Collector):
             missing = await self._parts.missing(self._locate(path)[0], digests) if digests else ()
             here = frozenset(digests) - frozenset(missing)
             target = self._settings.key_of(path)
-            found.append(Indexed(path, head, register.archived, register.is_settled, target, here))
+            found.append(Indexed(path, head, register.archived, register.is_finalized, target, here))
         return found, rows.registers[-1][0] if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
         """The backlog and the import's progress on this node."""
-        registers, size_bytes = self._archivist.pending
+        registers, size_bytes = self._write_back.pending
         progress = self.importer.progress
         return Lag(
             pending=registers,
             pending_bytes=size_bytes,
-            oldest_s=self._archivist.oldest_s,
-            set_aside=self._archivist.set_aside,
-            shipping_failures=self._archivist.failures,
+            oldest_s=self._write_back.oldest_s,
+            quarantined=self._write_back.quarantined,
+            shipping_failures=self._write_back.failures,
             circuit=self._circuit(),
             trouble=self._reach.trouble,
             mode=self._settings.mode,
@@ -349,9 +349,9 @@ class Tiering(Collector):
         yield metrics.UNSHIPPED.of(lag.pending)
         yield metrics.UNSHIPPED_BYTES.of(lag.pending_bytes)
         yield metrics.UNSHIPPED_OLDEST_SECONDS.of(lag.oldest_s)
-        yield metrics.SET_ASIDE.of(lag.set_aside)
+        yield metrics.QUARANTINED.of(lag.quarantined)
         yield metrics.SHIPPED.of(self._shipper.objects)
         yield metrics.SHIPPED_BYTES.of(self._shipper.size_bytes)
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
-        yield metrics.SETTLED.of(self._archivist.settled)
-        yield metrics.DOUBTED.of(self._archivist.doubted)
+        yield metrics.FINALIZED.of(self._write_back.finalized)
+        yield metrics.INVALIDATED.of(self._write_back.doubted)

@@ -3,7 +3,7 @@
 The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
 live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
 The other replicas wait for its report, then ask it for one, then check the archive for what is still unreported, and
-finally ship it themselves. Spec: Settle, Doubt.
+finally ship it themselves. Spec: Finalize, Invalidate.
 """
 
 import asyncio
@@ -39,8 +39,8 @@ UNCHOSEN_S: Final = 5.0
 """How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
 WAITS_MAX: Final = 10_000
 """Limit on the paths for which we remember a waiting time or a retry."""
-SETTLING_MAX: Final = 200_000
-"""The most paths that wait to be settled at once; each waits for the life of a request."""
+FINALIZING_MAX: Final = 200_000
+"""The most paths that wait to be finalized at once; each waits for the life of a request."""
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MOST_S: Final = 5.0
 AGAIN_FIRST_S: Final = 0.5
@@ -62,7 +62,7 @@ class _Again(NamedTuple):
     wait_s: float
 
 
-class Archivist:
+class WriteBackScheduler:
     """Ships and settles for one node."""
 
     def __init__(
@@ -88,7 +88,7 @@ class Archivist:
         self._liveness = liveness
         self._clock = clock
         self._records = records
-        self._limit = Places(settings.ships_at_once)
+        self._limit = Places(settings.ship_concurrency)
         self._shipping: dict[str, asyncio.Task[None]] = {}
         self._again: dict[str, _Again] = {}
         self._waits_since_s: dict[str, float] = {}
@@ -103,7 +103,7 @@ class Archivist:
         self._waiting_since_s = clock.monotonic_s()
         self._is_left_over = store.backlog.registers > 0
         self.failures = 0
-        self.settled = 0
+        self.finalized = 0
         self.doubted = 0
 
     async def close(self) -> None:
@@ -130,11 +130,11 @@ class Archivist:
         return self._store.backlog.registers, self._store.backlog.size_bytes
 
     @property
-    def set_aside(self) -> int:
+    def quarantined(self) -> int:
         """Number of registers set aside here."""
-        return self._store.backlog.set_aside
+        return self._store.backlog.quarantined
 
-    def check_room(self) -> None:
+    def check_free_space(self) -> None:
         """Raises Overloaded if the backlog is too large or too old to take more writes."""
         size_bytes = self._store.backlog.size_bytes
         if size_bytes > self._settings.lag_bytes_max:
@@ -305,41 +305,41 @@ class Archivist:
     # -- settling
 
     @property
-    def settle_every_s(self) -> float:
-        """Roughly how often `settle_due` finds something to do."""
-        return min(self._settings.request_life_s / 4, 60.0)
+    def finalize_every_s(self) -> float:
+        """Roughly how often `finalize_due` finds something to do."""
+        return min(self._settings.request_lifetime_s / 4, 60.0)
 
-    async def settle_due(self) -> None:
+    async def finalize_due(self) -> None:
         """Check again what was recorded as archived longer ago than any request lives. Raises AmberioError."""
         after = ""
         seen: set[str] = set()
         while True:
-            page = await self._store.unsettled(after, PAGE_MAX)
+            page = await self._store.unfinalized(after, PAGE_MAX)
             for path, archived in page:
                 seen.add(path)
                 now_s = self._clock.monotonic_s()
                 since = self._confirmed_since.get(path)
                 if since is None or since[0] != archived:
-                    if since is not None or len(self._confirmed_since) < SETTLING_MAX:
+                    if since is not None or len(self._confirmed_since) < FINALIZING_MAX:
                         self._confirmed_since[path] = archived, now_s
-                elif now_s - since[1] >= self._settings.request_life_s:
+                elif now_s - since[1] >= self._settings.request_lifetime_s:
                     try:
-                        await self._settle(path, archived, now_s - since[1])
+                        await self._finalize(path, archived, now_s - since[1])
                     except (ArchiveUnavailable, ArchiveThrottled):
                         raise
                     except Exception as error:  # a failure of one path must not block the others
                         is_unexpected = not isinstance(error, AmberioError)
-                        log.warning("not settled", path=path, error=str(error), exc_info=is_unexpected)
+                        log.warning("not finalized", path=path, error=str(error), exc_info=is_unexpected)
             if len(page) < PAGE_MAX:
                 break
             after = page[-1][0]
         for gone in self._confirmed_since.keys() - seen:
             del self._confirmed_since[gone]
 
-    async def _settle(self, path: str, archived: int, waited_s: float) -> None:
-        is_held = await self._shipper.settle(path, archived, waited_s)
+    async def _finalize(self, path: str, archived: int, waited_s: float) -> None:
+        is_held = await self._shipper.finalize(path, archived, waited_s)
         if is_held:
-            self.settled += 1
+            self.finalized += 1
         elif is_held is False:
             self.doubted += 1
             log.warning("the archive lost what it had; it is shipped again", path=path, generation=archived)

@@ -12,14 +12,14 @@ import msgspec
 
 from impl.cluster.peers import Peers
 from impl.environment import Clock, Random
-from impl.errors import AmberioError, BadBytes, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
+from impl.errors import AmberioError, ChecksumMismatch, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
 from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases
 from impl.node.coordinator.deciding import Deciding
 from impl.node.coordinator.rounds import Rounds
 from impl.node.limits import Timing
 from impl.node.replica import records
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.topology import Topology
 from impl.protocol import events
@@ -95,7 +95,7 @@ class Coordinator:
         topology: Topology,
         store: Registers,
         replica: Replica,
-        naming: Naming,
+        pinning: PartPinning,
         rounds: Rounds,
         peers: Peers,
         *,
@@ -109,7 +109,7 @@ class Coordinator:
         self._locate = topology.locate
         self._store = store
         self._replica = replica
-        self._naming = naming
+        self._pinning = pinning
         self._peers = peers
         self._tracer = tracer
         self._rounds = rounds
@@ -132,7 +132,7 @@ class Coordinator:
         return self._reply_epoch
 
     def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
         self._reply_epoch += 1
         self._leases = Leases()
 
@@ -161,7 +161,8 @@ class Coordinator:
     async def rejoin(self, path: str) -> bool:
         """Recover a register that this replica lost, with its disk or alone; False if it is here (spec: Rejoin).
 
-        Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, BadBytes if no other has a replica.
+        Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, ChecksumMismatch if no other has a
+        replica.
         """
         if self._topology.is_foreign(path):
             await self.drop_lost(path)
@@ -218,12 +219,12 @@ class Coordinator:
         if others:
             states = await self._prepare(operation, ballot, is_lost=True)
         elif operation.change.operation == "read":
-            raise BadBytes(f"the only copy of {path!r} has rotted; write it anew, or delete it")
+            raise ChecksumMismatch(f"the only copy of {path!r} has rotted; write it anew, or delete it")
         else:  # there is nobody to ask, and a write need not wait for ever
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
         decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
         recover = partial(on_recover, ballot=ballot, rejoin=decide)
-        async with self._naming.held(path, highest_accepted(states).head, may_be_lost=True):
+        async with self._pinning.held(path, highest_accepted(states).head, may_be_lost=True):
             self._check_reply_epoch(operation)
             committed = await self._store.apply(path, operation.slot, decide, recover)
         records.take_over(self._store, path, operation.slot, states.values())
@@ -296,7 +297,7 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
-        check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_life_s)
+        check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s)
         event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
         if operation.group.sides:
@@ -304,7 +305,7 @@ class Coordinator:
         return await self._accept(operation, proposal, tally, event, operation.group.nodes)
 
     async def _claim(self, operation: _Operation) -> Chosen | None:
-        """Propose at the register's lowest ballot; None if our own replica is not virgin, or lacks parts."""
+        """Propose at the register's lowest ballot; None if our own replica is not unpromised, or lacks parts."""
         if not operation.group.is_claimable:
             return None
         ballot = Ballot(0, self._node_id)
@@ -321,7 +322,7 @@ class Coordinator:
             group=operation.group,
         )
         try:
-            async with self._naming.held(operation.path, result.head):
+            async with self._pinning.held(operation.path, result.head):
                 committed = await self._store.apply(operation.path, operation.slot, decide)
         except NotReady:
             return None  # parts are missing here; others may have them, and accept the head
@@ -401,7 +402,7 @@ class Coordinator:
         def count(node: str, reply: Reply | AmberioError) -> None:
             reached = tally.add(node, reply)
             agreed = None if reached is None else reached == "quorum"
-            deciding.count(node, has_answered=isinstance(reply, State | Refusal), agreed=agreed)
+            deciding.count(node, has_responded=isinstance(reply, State | Refusal), agreed=agreed)
 
         left_s = max(0.0, operation.deadline_s - self._clock.monotonic_s())
         others = tuple(node for node in nodes if node != self._node_id)

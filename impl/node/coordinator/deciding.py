@@ -25,15 +25,15 @@ class Deciding:
         self._timers: list[asyncio.TimerHandle] = []
         self._verdict: asyncio.Future[bool] = self._loop.create_future()
 
-    def count(self, node: str, *, has_answered: bool, agreed: bool | None) -> None:
+    def count(self, node: str, *, has_responded: bool, agreed: bool | None) -> None:
         """Count a node's answer or failure; `agreed` is the verdict if this decides it, else None."""
         self._waiting.discard(node)
-        self._answered += has_answered  # a node that is down has not disagreed
+        self._answered += has_responded  # a node that is down has not disagreed
         if self._verdict.done():
             return
         if agreed is not None:
             self._verdict.set_result(agreed)
-        elif has_answered and self._answered >= self._quorum:
+        elif has_responded and self._answered >= self._quorum:
             self._give_up_after(self._left_s())
 
     async def decided(self, seconds: float) -> bool:

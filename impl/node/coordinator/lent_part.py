@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from impl.budget import PATIENCE_S, Budget
+from impl.budget import TIMEOUT_S, Budget
 
 PIECE_BYTES: Final = 256 * 1024
 """What a client reads at a time; a slow client's piece is not counted against the shared memory."""
@@ -63,7 +63,7 @@ class LentPart:
 
     def _drop(self) -> bool:
         """Others need the memory: release it, unless the client has read from the part just now."""
-        if self._part is None or asyncio.get_running_loop().time() - self._rests_since_s < PATIENCE_S:
+        if self._part is None or asyncio.get_running_loop().time() - self._rests_since_s < TIMEOUT_S:
             return False
         self._part = None
         self._loan.give_back()

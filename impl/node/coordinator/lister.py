@@ -30,7 +30,7 @@ from impl.errors import AmberioError, NoQuorum
 from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
 from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
-from impl.node.replica.replica import answer_scan, refuse_if_behind
+from impl.node.replica.replica import refuse_if_behind, respond_to_scan
 from impl.node.topology import Topology
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
@@ -42,7 +42,7 @@ from impl.trace import Tracer
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
 """Above all system paths, and below all other paths that are above one of them."""
-READS_AT_ONCE_MAX = 32
+READ_CONCURRENCY = 32
 """How many disagreements of a page are settled by concurrent reads; if there are more, all nodes are asked first."""
 OWN_DISK_S: Final = 0.5
 """How long to wait for this node's own heads once a quorum of others has answered."""
@@ -90,7 +90,7 @@ class _Page(msgspec.Struct, frozen=True):
     rows: Rows
 
 
-class _Answer(msgspec.Struct, frozen=True):
+class _Response(msgspec.Struct, frozen=True):
     """One node's rows of the range; `until` is its last path if there may be more, else None.
 
     If it `is_complete`, the node has no row for a path that is not reported; otherwise it may also have a deletion
@@ -147,7 +147,7 @@ class Lister:
         self._shares = {node: held[node] / len(topology.groups) for node in self._nodes}
 
     def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
         self._reply_epoch += 1
 
     async def page(
@@ -262,21 +262,21 @@ class Lister:
             scan = msgspec.structs.replace(scan, limit=_likely_most(scan.limit, self._shares.get(node, 1.0)))
         try:
             if node == self._node_id:
-                rows = await answer_scan(self._store, self._tracer, scan)
+                rows = await respond_to_scan(self._store, self._tracer, scan)
             else:
                 rows = await self._peers.scan(node, scan, self._timing.step_s)
         except AmberioError as error:
             return node, error
         return node, _Page(scan, rows)
 
-    def _answer(self, node: str, page: _Page) -> _Answer:
+    def _answer(self, node: str, page: _Page) -> _Response:
         scan, rows = page.scan, packed.unpacked(page.rows)
         until = rows.end.encode() if rows.has_more else None
         if node not in self._has_only_own:
             rows = self._held_by(node, rows)
         ballots = {path: register.accepted for path, register in rows.registers}
         registers = dict(rows.registers) if scan.with_heads else {}
-        return _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
+        return _Response(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
 
     def _held_by(self, node: str, rows: Rows) -> Rows:
         """The rows without those of slots that have moved away from the node."""
@@ -290,7 +290,7 @@ class Lister:
             return True  # without a look at each of perhaps a thousand sets
         return all(group.is_quorum(answers) for group in self._replica_sets)
 
-    async def _take_deletions(self, answers: dict[str, _Answer], horizon: bytes | None) -> set[str]:
+    async def _take_deletions(self, answers: dict[str, _Response], horizon: bytes | None) -> set[str]:
         """The paths whose deletion is chosen, as a quorum reports it alike.
 
         Other deletions are added to the registers, to be settled like any disagreement. A node that did not report a
@@ -327,19 +327,19 @@ class Lister:
         without = set(lacking)
         return [deletion for deletion in deletions if deletion[0] not in without]
 
-    async def _settle(self, paths: list[str], answers: dict[str, _Answer]) -> list[tuple[str, Head | None]]:
+    async def _settle(self, paths: list[str], answers: dict[str, _Response]) -> list[tuple[str, Head | None]]:
         heads = _alike(answers.values(), self._quorum)
         unsettled = self._agree([path for path in paths if path not in heads], answers, heads)
         if unsettled:
-            nodes = answers if len(unsettled) <= READS_AT_ONCE_MAX else self._nodes
+            nodes = answers if len(unsettled) <= READ_CONCURRENCY else self._nodes
             await self._fill_in(unsettled, answers, nodes)
             unsettled = self._agree(unsettled, answers, heads)
-        for first in range(0, len(unsettled), READS_AT_ONCE_MAX):
-            batch = unsettled[first : first + READS_AT_ONCE_MAX]
+        for first in range(0, len(unsettled), READ_CONCURRENCY):
+            batch = unsettled[first : first + READ_CONCURRENCY]
             heads.update(zip(batch, await asyncio.gather(*(self._reader.head(path) for path in batch)), strict=True))
         return [(path, heads[path]) for path in paths if path in heads]
 
-    def _agree(self, paths: list[str], answers: dict[str, _Answer], heads: dict[str, Head | None]) -> list[str]:
+    def _agree(self, paths: list[str], answers: dict[str, _Response], heads: dict[str, Head | None]) -> list[str]:
         """Put into `heads` what a quorum of a path's replicas agrees on; returns the paths without agreement."""
         unsettled = []
         for path in paths:
@@ -350,13 +350,13 @@ class Lister:
                 unsettled.append(path)
         return unsettled
 
-    async def _fill_in(self, paths: list[str], answers: dict[str, _Answer], nodes: Collection[str]) -> None:
+    async def _fill_in(self, paths: list[str], answers: dict[str, _Response], nodes: Collection[str]) -> None:
         """Ask those of the nodes that have not reported some of these paths what they have there.
 
         Nodes that fail are not counted.
         """
         for node in nodes:
-            answers.setdefault(node, _Answer({}, [], None, is_complete=False))
+            answers.setdefault(node, _Response({}, [], None, is_complete=False))
         missing: dict[str, list[str]] = {}
         for path in paths:
             for node in self._locate(path)[1].nodes:
@@ -388,7 +388,7 @@ def _likely_most(paths: int, share: float) -> int:
     return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
 
 
-def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
+def _alike(answers: Collection[_Response], quorum: int) -> dict[str, Head | None]:
     """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
 
     Only the answers of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
@@ -404,7 +404,7 @@ def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
     return {path: register.head for path, register in found if register.head and not register.head.deleted}
 
 
-def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Answer]) -> tuple[bool, Head | None]:
+def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Response]) -> tuple[bool, Head | None]:
     tally = read_tally(group)
     for node in group.nodes:
         answer = answers.get(node)

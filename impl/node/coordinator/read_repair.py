@@ -55,7 +55,7 @@ class ReadRepair(Collector):
         self._found += 1
         if node == self._node_id:
             self._heal_soon(path, source, chosen, WAIT_S)
-        elif self._has_room(node, path, NOTICES_MAX):
+        elif self._has_free_space(node, path, NOTICES_MAX):
             self._begin(node, path, self._notify(node, path, source, chosen))
 
     def on_report(self, path: str, source: str, chosen: Ballot) -> None:
@@ -65,7 +65,7 @@ class ReadRepair(Collector):
             self._heal_soon(path, source, chosen, 0.0)
 
     def _heal_soon(self, path: str, source: str, chosen: Ballot, wait_s: float) -> None:
-        if self._has_room(self._node_id, path, HEALING_MAX):
+        if self._has_free_space(self._node_id, path, HEALING_MAX):
             self._stale += 1
             self._begin(self._node_id, path, self._heal(path, source, chosen, wait_s))
 
@@ -83,7 +83,7 @@ class ReadRepair(Collector):
         yield metrics.READ_REPAIR_STALE.of(self._stale)
         yield metrics.READ_REPAIR_DROPPED.of(self._dropped)
 
-    def _has_room(self, node: str, path: str, most: int) -> bool:
+    def _has_free_space(self, node: str, path: str, most: int) -> bool:
         if (node, path) in self._tasks:
             return False
         is_own = node == self._node_id

@@ -71,7 +71,7 @@ class Reader:
         self.on_behind: Callable[[str, str, str, Ballot], None] = lambda node, path, source, chosen: None
 
     def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
         self._reply_epoch += 1
 
     async def head(self, path: str) -> Head | None:
@@ -122,7 +122,7 @@ class Reader:
         def count(node: str, reply: Reply | AmberioError) -> None:
             reached = tally.add(node, reply)
             agreed = None if reached is None else reached == "quorum"
-            deciding.count(node, has_answered=isinstance(reply, State), agreed=agreed)
+            deciding.count(node, has_responded=isinstance(reply, State), agreed=agreed)
             early.append((node, reply))
             if tally.decided is not None:
                 self._report_stale(path, *tally.decided, early)

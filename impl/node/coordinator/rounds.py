@@ -12,21 +12,21 @@ then.
 
 from impl.model import Ballot
 from impl.node.limits import ROUNDS_BLOCK
-from impl.storage.interface import LifeRecord
+from impl.storage.interface import DiskGenerationRecord
 
 
 class Rounds:
     """Issues the ballots of one life of a node. Rounds of a block that a crash leaves unused are skipped."""
 
-    def __init__(self, node_id: str, store: LifeRecord) -> None:
+    def __init__(self, node_id: str, store: DiskGenerationRecord) -> None:
         self._node_id = node_id
         self._store = store
-        self._life = store.life
+        self._disk_generation = store.disk_generation
         self._next = self._own(1)
         self._limit = 0
 
     async def open(self) -> None:
-        assert self._life > 0, "a node that does not know its life must propose nothing"
+        assert self._disk_generation > 0, "a node that does not know its life must propose nothing"
         count = self._block
         first = await self._store.reserve_rounds(count)
         self._next, self._limit = self._own(first), first + count
@@ -47,7 +47,7 @@ class Rounds:
     @property
     def _step(self) -> int:
         """The distance between two rounds of this life."""
-        return 1 << self._life
+        return 1 << self._disk_generation
 
     @property
     def _block(self) -> int:

@@ -20,8 +20,8 @@ from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
     ArchiveError,
-    BadBytes,
     BodyCutShort,
+    ChecksumMismatch,
     NeverWritten,
     NoQuorum,
     NotInArchive,
@@ -81,7 +81,7 @@ async def unless_replaced(
         try:
             async for piece in body:
                 yield piece
-        except BadBytes:
+        except ChecksumMismatch:
             now = await look(path)
             if now is not None and now.generation == head.generation and not _is_recoded(head, now):
                 raise
@@ -214,7 +214,10 @@ class Uploads:
                     part.close()
 
     async def have(self, slot: int, group: ReplicaSet, refs: Sequence[PartRef], source: Source | None = None) -> None:
-        """Ensure that these parts are here and valid; fetch missing ones. Raises BadBytes, NoQuorum, DiskFull."""
+        """Ensure that these parts are here and valid; fetch missing ones.
+
+        Raises ChecksumMismatch, NoQuorum, DiskFull.
+        """
         loan = self._read_room.loan(lambda: True)
         for ref in refs:
             try:
@@ -226,7 +229,7 @@ class Uploads:
     async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None) -> None:
         """Store a part again in the form that `ref` names, from any verified copy; `source` is the last resort.
 
-        On return it is as durable as after a write. Raises BadBytes, NoQuorum, DiskFull, Overloaded.
+        On return it is as durable as after a write. Raises ChecksumMismatch, NoQuorum, DiskFull, Overloaded.
         """
         loan = self._read_room.loan(lambda: True)
         try:
@@ -240,13 +243,16 @@ class Uploads:
             loan.give_back()
 
     async def recode(self, slot: int, group: ReplicaSet, ref: PartRef, code: Code | None) -> PartRef:
-        """Store a part again: as a whole stripe with this code, or replicated. Raises BadBytes, NoQuorum, DiskFull."""
+        """Store a part again: as a whole stripe with this code, or replicated.
+
+        Raises ChecksumMismatch, NoQuorum, DiskFull.
+        """
         if ref.code is None:
             part = await self._part(slot, group, ref, None)
         else:
             part = await self.stripes.read(slot, ref, range(ref.size_bytes))
             if await asyncio.to_thread(sha256, [part]) != ref.digest:
-                raise BadBytes(f"the shards of part {ref.digest} have other bytes")
+                raise ChecksumMismatch(f"the shards of part {ref.digest} have other bytes")
         recoded = PartRef(ref.digest, ref.size_bytes, code)
         if code is None:
             await self._spreading.put(slot, group, ref.digest, [part], len(part))
@@ -268,14 +274,14 @@ class Uploads:
                     await self._parts.put(slot, ref.digest, [part], verified=True)
                 return part
             except AmberioError as error:
-                # missing, or rotten (the store has counted it and moved it aside), or the disk fails: ask the others
-                is_lost = isinstance(error, NeverWritten | BadBytes)
+                # missing, or corrupt (the store has counted it and moved it aside), or the disk fails: ask the others
+                is_lost = isinstance(error, NeverWritten | ChecksumMismatch)
                 reasons.append(f"{self._node_id}: {error}")
         others = self._prefer([node for node in group.nodes if node != self._node_id])
         async with contextlib.aclosing(_hedged(others, partial(self._fetch, slot, ref.digest))) as answers:
             async for node, answer in answers:
                 if isinstance(answer, AmberioError):
-                    is_lost = is_lost and isinstance(answer, NeverWritten | BadBytes)
+                    is_lost = is_lost and isinstance(answer, NeverWritten | ChecksumMismatch)
                     reasons.append(f"{node}: {answer}")
                     continue
                 if must_keep:
@@ -295,14 +301,14 @@ class Uploads:
                 is_lost = is_lost and isinstance(error, NotInArchive | ArchiveCorrupted)
                 reasons.append(f"the archive: {error}")
         message = f"part {ref.digest} could not be had: {'; '.join(reasons)}"
-        raise BadBytes(message) if is_lost else NoQuorum(message)
+        raise ChecksumMismatch(message) if is_lost else NoQuorum(message)
 
     async def _fetch(self, slot: int, digest: str, node: str) -> list[bytes]:
         """A part from another replica, verified."""
         chunks = await self._peers.get_part(node, slot, digest, self._timing.part_s)
         if await asyncio.to_thread(sha256, chunks) != digest:
             self._peers.distrust(node, f"part {digest} came with other bytes")
-            raise BadBytes(f"{node} sent wrong bytes for part {digest}")
+            raise ChecksumMismatch(f"{node} sent wrong bytes for part {digest}")
         return chunks
 
     async def _keep(self, slot: int, group: ReplicaSet, ref: PartRef, chunks: list[bytes]) -> None:

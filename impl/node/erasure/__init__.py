@@ -1,4 +1,4 @@
-"""Bodies as stripes of shards on many nodes. Spec: spec/striping/Striping.tla; for operators: docs/operate/erasure-coding.md.
+"""Bodies as stripes of shards on many nodes. Spec: spec/striping/Striping.tla.
 
 holder.py      the shards on this node's disks, and the marks that protect them
 names.py       this node as a replica: which stripes its heads name, or are about to

@@ -23,7 +23,7 @@ from impl.node.erasure.totals import Totals
 from impl.node.maintenance.garbage_collector import uploaded
 from impl.protocol import stripe_events as events
 
-SLOTS_AT_ONCE: Final = 64
+SLOT_CONCURRENCY: Final = 64
 ASKS_MAX: Final = 50_000
 """Stripes in one call, for which a replica reads all its registers once."""
 
@@ -59,7 +59,7 @@ class Garbage:
                     if event is not None:
                         denials[at][node] = event
 
-        if asks and membership.is_settled:
+        if asks and membership.is_finalized:
             await asyncio.gather(*map(ask_replica, membership.serving))
         is_denied = [len(of) == len(membership.groups[ask.slot].nodes) for ask, of in zip(asks, denials, strict=True)]
         unnamed, listed_s = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}, self._clock.monotonic_s()
@@ -98,9 +98,9 @@ class Collector:
         keys: list[Key] = []
         gone = dict(self._own.marks)
         slots = range(len(self._epochs.current.groups))
-        for first in range(0, len(slots), SLOTS_AT_ONCE):
-            keys += (await self._own.listed(slots[first : first + SLOTS_AT_ONCE])).names
-            while len(keys) >= ASKS_MAX or (keys and first + SLOTS_AT_ONCE >= len(slots)):
+        for first in range(0, len(slots), SLOT_CONCURRENCY):
+            keys += (await self._own.listed(slots[first : first + SLOT_CONCURRENCY])).names
+            while len(keys) >= ASKS_MAX or (keys and first + SLOT_CONCURRENCY >= len(slots)):
                 for key in keys[:ASKS_MAX]:
                     gone.pop(key, None)
                 await self._judge(keys[:ASKS_MAX])

@@ -13,7 +13,7 @@ import structlog
 
 from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
-from impl.errors import AmberioError, BadBytes
+from impl.errors import AmberioError, ChecksumMismatch
 from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
@@ -22,12 +22,12 @@ from impl.node.erasure.totals import Totals
 from impl.node.node import Requests
 from impl.node.topology import Topology
 from impl.protocol.change import Change
-from impl.storage.interface import Upkeep
+from impl.storage.interface import Maintenance
 
 PAGE: Final = 500
 REGISTER_BYTES: Final = 512
 """What reading a register counts against the rate."""
-PARTS_AT_ONCE: Final = 128
+PART_CONCURRENCY: Final = 128
 """Parts for each round of the register. Until then only the grace period protects their new form: so at a low rate,
 there are fewer."""
 
@@ -40,7 +40,7 @@ class Converter:
     def __init__(
         self,
         topology: Topology,
-        store: Upkeep,
+        store: Maintenance,
         requests: Requests,
         holders: Holders,
         homes: Homes,
@@ -71,7 +71,7 @@ class Converter:
     async def follow_hints(self) -> None:
         """Convert the bodies of those heads. Raises AmberioError."""
         hints, self._hints = self._hints, {}
-        for path in hints if self._epochs.current.is_settled else ():
+        for path in hints if self._epochs.current.is_finalized else ():
             await self._try(
                 path, self._topology.locate(path)[0], await self._store.look(path, lambda found: found.head)
             )
@@ -80,7 +80,7 @@ class Converter:
         """Make one pass; False if a body could not be converted. Raises InternalError."""
         is_done = True
         after: str | None = ""
-        while after is not None and self._epochs.current.is_settled:
+        while after is not None and self._epochs.current.is_finalized:
             page = await self._store.registers_with_parts(after, PAGE)
             after = page.next_after
             for path, slot, register in page.registers:
@@ -103,7 +103,7 @@ class Converter:
         code = self._homes.code_of(path, slot)
         if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
             return True
-        at_once = max(1, min(PARTS_AT_ONCE, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
+        at_once = max(1, min(PART_CONCURRENCY, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
         is_done = True
         try:
             for first in range(0, len(others), at_once):
@@ -120,7 +120,7 @@ class Converter:
             await self._pace.spend(ref.size_bytes)
             try:
                 recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
-            except BadBytes as error:
+            except ChecksumMismatch as error:
                 log.warning("a body is not converted", path=path, reason=str(error))
         if recoded:
             await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))

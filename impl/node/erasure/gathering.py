@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from impl.bodies import shard
 from impl.bodies.shard import Shard
-from impl.errors import AmberioError, BadBytes, NeverWritten, NoQuorum
+from impl.errors import AmberioError, ChecksumMismatch, NeverWritten, NoQuorum
 from impl.model import PartRef
 from impl.node.erasure.calls import Ask, FindShards, Found
 from impl.node.erasure.holders import Holders
@@ -39,13 +39,13 @@ class Gathering:
         self.has_missed = False
 
     async def run(self, wanted: Collection[int]) -> dict[Copy, Shard]:
-        """The shards that were used. Raises BadBytes if the stripe is lost, NoQuorum if it may not be."""
+        """The shards that were used. Raises ChecksumMismatch if the stripe is lost, NoQuorum if it may not be."""
         try:
             while (chosen := sources(self._code, wanted, self._got)) is None:
                 self._ask_more(wanted)
                 if not self._pending:
                     raise self._failure()
-                await self._await_answer()
+                await self._await_response()
         finally:
             for task in self._pending:
                 task.cancel()
@@ -87,7 +87,7 @@ class Gathering:
         self._pending[task] = index
         return task
 
-    async def _await_answer(self) -> None:
+    async def _await_response(self) -> None:
         is_all_slow = self._slow.issuperset(self._pending)
         await asyncio.wait(self._pending, timeout=None if is_all_slow else HEDGE_S, return_when=asyncio.FIRST_COMPLETED)
         done = [task for task in self._pending if task.done()]
@@ -115,4 +115,8 @@ class Gathering:
 
     def _failure(self) -> AmberioError:
         few = f"only the shards {sorted(self._got)} of part {self._stripe.digest} ({self._code}) could be had"
-        return NoQuorum(f"{few}: {self._failures[0]}") if self._failures else BadBytes(f"{few}, and no node has more")
+        return (
+            NoQuorum(f"{few}: {self._failures[0]}")
+            if self._failures
+            else ChecksumMismatch(f"{few}, and no node has more")
+        )

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from impl.bodies import shard
 from impl.environment import Clock
-from impl.errors import BadBytes, DigestMismatch, DiskFailed, InternalError, NeverWritten
+from impl.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
 from impl.model import PartRef
 from impl.node.erasure.calls import Ask, Found, Listed
 from impl.node.erasure.totals import Totals
@@ -92,7 +92,7 @@ class Holder:
             raise NeverWritten(f"{name[:200]!r} is not the name of a shard")
         try:
             file = await self._files.get(slot, name)
-        except (BadBytes, InternalError) as error:
+        except (ChecksumMismatch, InternalError) as error:
             self.has_rotted(slot, name)
             raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
         self._unreadable.discard((slot, name))
@@ -104,7 +104,7 @@ class Holder:
 
         The latter stays until it is replaced, as the fault may pass; it is only not reported as being here.
         """
-        self._totals.shards["rotten"] += 1
+        self._totals.shards["corrupt"] += 1
         if len(self._unreadable) < UNREADABLE_MAX:
             self._unreadable.add((slot, name))
         if found := shard.named(name):

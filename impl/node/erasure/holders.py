@@ -11,7 +11,7 @@ from impl.bodies.shard import Shard
 from impl.cluster import wire
 from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
-from impl.errors import AmberioError, BadBytes, PeerError
+from impl.errors import AmberioError, ChecksumMismatch, PeerError
 from impl.model import PartRef
 from impl.node.erasure import calls
 from impl.node.erasure.calls import Ask, Call, FindShards, Found
@@ -59,16 +59,16 @@ class Holders:
         return await self._peers.put_shard(node, header, chunks, self._timing.part_s)
 
     async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
-        """A shard from a node, verified. Raises NeverWritten, BadBytes, PeerError."""
+        """A shard from a node, verified. Raises NeverWritten, ChecksumMismatch, PeerError."""
         node, name = copy[0], shard.name_of(stripe, copy[1])
         if node == self._node_id:
             return shard.parse(name, await self.own.get(slot, name), is_verified=True)
         seal, chunks = await self._peers.get_shard(node, slot, name, self._timing.part_s)
         try:
             if shard.seal_of(name, chunks) != seal:
-                raise BadBytes(f"the shard {name} does not have the digest that came with it")
+                raise ChecksumMismatch(f"the shard {name} does not have the digest that came with it")
             return await asyncio.to_thread(lambda: shard.parse(name, b"".join(chunks)))
-        except BadBytes as error:
+        except ChecksumMismatch as error:
             self._peers.distrust(node, str(error))
             raise PeerError(f"{node} has the shard {copy[1]}, but it was altered on the way") from error
 

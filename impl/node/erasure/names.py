@@ -15,7 +15,7 @@ import structlog
 from impl.bodies import shard
 from impl.cluster.marks import Marks
 from impl.environment import Clock
-from impl.errors import AmberioError, BadBytes, NotReady
+from impl.errors import AmberioError, ChecksumMismatch, NotReady
 from impl.model import PartRef
 from impl.node.coordinator.uploads import Source
 from impl.node.erasure.calls import Ask, FindShards, Found
@@ -89,7 +89,7 @@ class Names:
             try:
                 await self._stripes.read(ask.slot, ask.stripe, range(ask.stripe.size_bytes), source)
             except AmberioError as error:
-                if not (may_be_lost and isinstance(error, BadBytes)):
+                if not (may_be_lost and isinstance(error, ChecksumMismatch)):
                     raise NotReady(f"a head names a stripe that cannot be read: {error}") from error
                 log.error("a body is lost: too few of its shards are left", slot=ask.slot, reason=str(error))
             else:
@@ -131,7 +131,7 @@ class Names:
         while after is not None:
             page = await self._store.registers_with_parts(after, PAGE)
             after = page.next_after
-            for row in page.rotten:
+            for row in page.corrupt:
                 yield self._topology.locate(row.path)[0], None
             for _, slot, register in page.registers:
                 yield slot, stripes_of(register.head)

@@ -32,8 +32,8 @@ from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_decodable, plan, survives
 from impl.trace import Tracer
 
-SLOTS_AT_ONCE: Final = 16
-REPAIRS_AT_ONCE: Final = 4
+SLOT_CONCURRENCY: Final = 16
+REPAIR_CONCURRENCY: Final = 4
 HINTS_MAX: Final = 10_000
 SPARES_MAX: Final = 3
 """Stripes that survive this many losses are equally safe; to count further takes exponential time."""
@@ -107,8 +107,8 @@ class Repairer:
         unreadable: list[Named] = []
         silent: dict[str, None] = {}
         found = waiting = 0
-        for first in range(0, len(slots), SLOTS_AT_ONCE):
-            call = ListShards(tuple(slots[first : first + SLOTS_AT_ONCE]))
+        for first in range(0, len(slots), SLOT_CONCURRENCY):
+            call = ListShards(tuple(slots[first : first + SLOT_CONCURRENCY]))
             listings = await self._holders.ask_all(self._holders.nodes, call, Listed)
             silent |= {node: None for node in self._holders.nodes if node not in listings or listings[node].failed}
             for (slot, stripe), copies in _by_stripe(listings).items():
@@ -152,7 +152,7 @@ class Repairer:
             return sum([not await self.repair(slot, stripe) for slot, stripe in queue])
 
         async with asyncio.TaskGroup() as tasks:
-            workers = [tasks.create_task(work()) for _ in range(REPAIRS_AT_ONCE)]
+            workers = [tasks.create_task(work()) for _ in range(REPAIR_CONCURRENCY)]
         return sum(worker.result() for worker in workers)
 
     async def repair(self, slot: int, stripe: PartRef) -> bool:

@@ -12,7 +12,7 @@ from functools import partial
 from impl.bodies import codec, shard
 from impl.bodies.shard import Shard
 from impl.cluster.epochs import Epochs
-from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, BadBytes, NoQuorum, NotInArchive
+from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMismatch, NoQuorum, NotInArchive
 from impl.model import PartRef
 from impl.node.coordinator.spreading import Lanes
 from impl.node.erasure.gathering import HEDGE_S, Gathering
@@ -62,11 +62,11 @@ class Stripes:
     ) -> bytes:
         """Some bytes of a stripe, verified. Without enough shards they come from `source`, and are stored again.
 
-        Raises BadBytes if they are lost, NoQuorum if they may not be.
+        Raises ChecksumMismatch if they are lost, NoQuorum if they may not be.
         """
         try:
             return await self._from_shards(slot, stripe, span)
-        except (BadBytes, NoQuorum) as error:
+        except (ChecksumMismatch, NoQuorum) as error:
             if source is None:
                 raise
             try:

@@ -13,7 +13,7 @@ class Totals(Collector):
     """`shards` counts by what happened to them here, `stripes` by what this node did with them."""
 
     def __init__(self) -> None:
-        self.shards = Counter(dict.fromkeys(("stored", "read", "scrubbed", "rotten", "collected", "retired"), 0))
+        self.shards = Counter(dict.fromkeys(("stored", "read", "scrubbed", "corrupt", "collected", "retired"), 0))
         self.stripes = Counter(
             dict.fromkeys(("written", "replicated", "read", "decoded", "hedged", "repaired", "converted"), 0)
         )

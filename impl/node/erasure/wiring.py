@@ -71,7 +71,7 @@ class Striping:
         self._names = Names(
             topology, store, holders, homes, self._stripes, marks=common.marks, tracer=tracer, clock=clock
         )
-        serving.uploads.stripes, serving.naming.stripes = self._stripes, self._names
+        serving.uploads.stripes, serving.pinning.stripes = self._stripes, self._names
 
         def schedule() -> Schedule:
             return Schedule(topology, liveness, clock, every_s=healing.parts_every_s, again_s=LOOK_S)
@@ -101,7 +101,7 @@ class Striping:
             grace_s=grace_s,
         )
         converting, scrubber = schedule(), ShardScrubber(common, serving, self._holder, totals)
-        serving.naming.on_accepted = lambda path, head: converter.hint(path, head) if self._is_started else None
+        serving.pinning.on_accepted = lambda path, head: converter.hint(path, head) if self._is_started else None
 
         async def convert() -> None:
             await converting.run_if_due(converter.convert)
@@ -109,10 +109,10 @@ class Striping:
 
         soon = every(clock, min(LOOK_S, healing.parts_every_s))
         self.tasks = (
-            BackgroundTask("repairing stripes", self._repair, soon, rests_first=True),
-            BackgroundTask("converting", convert, soon, rests_first=True),
-            BackgroundTask("shards", self._collector.look, rest, rests_first=True),
-            BackgroundTask("scrubbing shards", scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
+            BackgroundTask("repairing stripes", self._repair, soon, waits_first=True),
+            BackgroundTask("converting", convert, soon, waits_first=True),
+            BackgroundTask("shards", self._collector.look, rest, waits_first=True),
+            BackgroundTask("scrubbing shards", scrubber.scrub, every(clock, healing.parts_every_s), waits_first=False),
         )
         self._is_started = False
 
@@ -193,7 +193,7 @@ class Striping:
                 task.start()
 
     def _may_repair(self) -> bool:
-        is_wanted = self._common.settings.healing.enabled or not self._common.record.epochs.current.is_settled
+        is_wanted = self._common.settings.healing.enabled or not self._common.record.epochs.current.is_finalized
         return is_wanted and self._common.topology.is_serving
 
     async def _repair(self) -> None:

@@ -49,7 +49,7 @@ from impl.node.coordinator.uploads import Uploads
 from impl.node.topology import Topology
 from impl.protocol.garbage import grace_is_over, named_by, named_by_uploads
 from impl.protocol.tiering import may_evict
-from impl.storage.interface import Upkeep
+from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
 from impl.storage.uses import Part
 
@@ -58,7 +58,7 @@ FILES_MAX: Final = 100_000
 FULL_GRACE_S: Final = 600.0
 """The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
 arrive."""
-SLOTS_AT_ONCE: Final = 64
+SLOT_CONCURRENCY: Final = 64
 MISSING_MAX: Final = 1000
 """Missing parts that one pass fetches; the next pass continues."""
 PAGE: Final = 500
@@ -101,7 +101,7 @@ class GarbageCollector(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Upkeep,
+        store: Maintenance,
         parts: PartStore,
         uploads: Uploads,
         lister: Lister,
@@ -131,7 +131,7 @@ class GarbageCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
-        yield metrics.GC_LOOKS.of(self._looks)
+        yield metrics.GC_PASSES.of(self._looks)
         yield metrics.GC_MISSING.of(self._missing)
         yield metrics.GC_FETCHED.of(self._fetched)
         yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
@@ -151,8 +151,8 @@ class GarbageCollector(Collector):
         slots: list[int] = []
         present: set[Part] = set()
         mine = [slot for slot in self._slots if self._store.is_serving(slot)]
-        for first in range(0, len(mine), SLOTS_AT_ONCE):
-            some = mine[first : first + SLOTS_AT_ONCE]
+        for first in range(0, len(mine), SLOT_CONCURRENCY):
+            some = mine[first : first + SLOT_CONCURRENCY]
             slots += some
             present.update(await self._parts.names(some))
             if len(present) >= FILES_MAX:
@@ -195,7 +195,7 @@ class GarbageCollector(Collector):
         while after is not None:
             page = await self._store.registers_with_parts(after, PAGE)
             after = page.next_after
-            self._unreadable |= slots & {self._locate(row.path)[0] for row in page.rotten}
+            self._unreadable |= slots & {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:
                 if slot not in slots or path.startswith(UPLOAD_PARTS_START) or register.head is None:
                     continue

@@ -22,7 +22,7 @@ from impl.model import Ballot
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.limits import Timing
 from impl.node.replica import records
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.node.topology import Topology
 from impl.protocol.acceptor import on_adopt
 from impl.protocol.change import READ
@@ -30,7 +30,7 @@ from impl.protocol.messages import Read, State
 from impl.protocol.tombstones import needs_no_tombstone
 from impl.storage.interface import ReplicaState
 
-HEALS_AT_ONCE_MAX: Final = 8
+HEAL_CONCURRENCY: Final = 8
 """More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""
 PATHS_MAX: Final = 2000
 """How many paths, with their ballots, to ask for at a time."""
@@ -67,7 +67,7 @@ class Healer:
         self,
         topology: Topology,
         store: ReplicaState,
-        naming: Naming,
+        pinning: PartPinning,
         coordinator: Coordinator,
         peers: Peers,
         *,
@@ -82,9 +82,9 @@ class Healer:
         self._store = store
         self._peers = peers
         self._coordinator = coordinator
-        self._naming = naming
+        self._pinning = pinning
         self._timing = timing
-        self._limit = asyncio.Semaphore(HEALS_AT_ONCE_MAX)
+        self._limit = asyncio.Semaphore(HEAL_CONCURRENCY)
         self.total = Healed()
 
     async def look(self) -> None:
@@ -187,7 +187,7 @@ class Healer:
             raise NotReady("the membership has changed meanwhile")
         slot, _ = self._locate(path)
         decide = partial(on_adopt, path=path, read=read, found=found)
-        async with self._naming.held(path, found.head):
+        async with self._pinning.held(path, found.head):
             committed = await self._store.apply(path, slot, decide)
         records.take_over(self._store, path, slot, (found,))
         if not committed.taken and found.accepted > committed.found.accepted:

@@ -14,7 +14,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.environment import Clock
-from impl.errors import AmberioError, BadBytes
+from impl.errors import AmberioError, ChecksumMismatch
 from impl.node.coordinator.coordinator import Coordinator
 from impl.storage.interface import Registers
 
@@ -67,7 +67,7 @@ class Recoverer(Collector):
         async with self._limit:
             try:
                 await self._coordinator.rejoin(path)
-            except BadBytes as error:
+            except ChecksumMismatch as error:
                 log.error("a register cannot be recovered", path=path, reason=str(error))
                 self._lost.pop(path, None)
                 return

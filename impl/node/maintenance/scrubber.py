@@ -1,6 +1,6 @@
 """Scrubbing: reads everything on this node's disk at a bounded rate, and repairs what has rotted.
 
-Parts are checked against their digests. A rotten part is moved aside (parts.py) and fetched from another replica. Rows
+Parts are checked against their digests. A corrupt part is moved aside (parts.py) and fetched from another replica. Rows
 are checked against their checksums, from the first path to the last. A register whose row has rotted is rewritten from
 memory, or is lost and recovered from others (recoverer.py). Then all pages of the databases are checked: indexes, small
 tables, free pages. Parts and rows are scrubbed side by side, each at a rate of its own: after each read, the scrubber
@@ -20,21 +20,21 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.environment import Clock
-from impl.errors import AmberioError, BadBytes, InternalError
+from impl.errors import AmberioError, ChecksumMismatch, InternalError
 from impl.model import PART_BYTES, PartRef
 from impl.node.coordinator.uploads import Uploads
 from impl.node.topology import Topology
-from impl.storage.interface import Upkeep
+from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
 from impl.storage.sqlite.pages import PAGE_BYTES
 
 REMEMBER_S: Final = 10.0
-SLOTS_AT_ONCE: Final = 32
+SLOT_CONCURRENCY: Final = 32
 ROWS_PAGE: Final = 64
 """Rows read at once: some 4 MiB at most."""
 ROW_BYTES_MIN: Final = 1024
 """What a row counts as at least: the cost of a small one is that of decoding it."""
-PAGES_AT_ONCE: Final = 256
+PAGE_CONCURRENCY: Final = 256
 
 log = structlog.get_logger(__name__)
 
@@ -45,7 +45,7 @@ class Scrubbed(msgspec.Struct):
     passes: int = 0
     parts: int = 0
     size_bytes: int = 0
-    rotten: int = 0
+    corrupt: int = 0
     repaired: int = 0
 
 
@@ -58,7 +58,7 @@ class Scrubber(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Upkeep,
+        store: Maintenance,
         parts: PartStore,
         uploads: Uploads,
         *,
@@ -81,7 +81,7 @@ class Scrubber(Collector):
         yield metrics.SCRUB_PASSES.of(total.passes)
         yield metrics.SCRUB_PARTS.of(total.parts)
         yield metrics.SCRUB_BYTES.of(total.size_bytes)
-        yield metrics.SCRUB_ROTTEN.of(total.rotten)
+        yield metrics.SCRUB_CORRUPT.of(total.corrupt)
         yield metrics.SCRUB_REPAIRED.of(total.repaired)
         yield metrics.SCRUB_PLACE.of(self._place)
 
@@ -89,9 +89,9 @@ class Scrubber(Collector):
         """Continue the current pass to its end. Raises InternalError if the disk fails."""
         self._place = await self._store.recall(self.place_key)
         remembered_s = self._clock.monotonic_s()
-        for first in range(self._place, len(self._slots), SLOTS_AT_ONCE):
-            names = await self._parts.names(self._slots[first : first + SLOTS_AT_ONCE])
-            for place, slot in enumerate(self._slots[first : first + SLOTS_AT_ONCE], start=first):
+        for first in range(self._place, len(self._slots), SLOT_CONCURRENCY):
+            names = await self._parts.names(self._slots[first : first + SLOT_CONCURRENCY])
+            for place, slot in enumerate(self._slots[first : first + SLOT_CONCURRENCY], start=first):
                 for _, digest in (each for each in names if each[0] == slot and self._parts.is_name(each[1])):
                     await self._check_part(slot, digest)
                 self._place = place + 1
@@ -105,8 +105,8 @@ class Scrubber(Collector):
     async def _check_part(self, slot: int, digest: str) -> None:
         try:
             size_bytes = await self._parts.check(slot, digest)
-        except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
-            self.total.rotten += 1
+        except (ChecksumMismatch, InternalError):  # corrupt, or on a sector that cannot be read
+            self.total.corrupt += 1
             await self._mend_part(slot, digest)
             await self._clock.sleep(PART_BYTES / self._bytes_per_s)  # a disk that fails must not flood other nodes
             return
@@ -131,19 +131,19 @@ class Scrubber(Collector):
 class RowScrubber(Collector):
     """Checks the rows of one node's registers, in endless passes."""
 
-    def __init__(self, store: Upkeep, clock: Clock, bytes_per_s: int) -> None:
+    def __init__(self, store: Maintenance, clock: Clock, bytes_per_s: int) -> None:
         self._store = store
         self._clock = clock
         self._bytes_per_s = bytes_per_s
         self._passes = 0
         self._rows = 0
-        self._rotten = 0
+        self._corrupt = 0
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of scrubbing rows, for Prometheus."""
         yield metrics.SCRUB_ROW_PASSES.of(self._passes)
         yield metrics.SCRUB_ROWS.of(self._rows)
-        yield metrics.SCRUB_ROTTEN_ROWS.of(self._rotten)
+        yield metrics.SCRUB_CORRUPT_ROWS.of(self._corrupt)
 
     async def scrub(self) -> None:
         """Make one pass. Raises InternalError if the disk fails."""
@@ -151,11 +151,11 @@ class RowScrubber(Collector):
         while after is not None:
             checked = await self._store.check_page(after, ROWS_PAGE)
             self._rows += checked.rows
-            self._rotten += len(checked.rotten)
+            self._corrupt += len(checked.corrupt)
             after = checked.next_after
             await self._clock.sleep(max(checked.size_bytes, checked.rows * ROW_BYTES_MIN) / self._bytes_per_s)
         first = 0
-        while read := await self._store.check_file(first, PAGES_AT_ONCE):
+        while read := await self._store.check_file(first, PAGE_CONCURRENCY):
             first += read
             await self._clock.sleep(read * PAGE_BYTES / self._bytes_per_s)
         self._passes += 1

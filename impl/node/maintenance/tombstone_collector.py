@@ -27,11 +27,11 @@ from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tombstones import is_forgettable, may_collect, on_collect
 from impl.storage.interface import ReplicaState
 
-COLLECTS_AT_ONCE_MAX: Final = 16
+COLLECT_CONCURRENCY: Final = 16
 PAGE: Final = 500
 """How many tombstones to read before a pause; the forgettable ones among them are then asked about."""
 REST_S: Final = 0.02
-"""The pause after each page, and after each COLLECTS_AT_ONCE_MAX tombstones, which bounds the rate."""
+"""The pause after each page, and after each COLLECT_CONCURRENCY tombstones, which bounds the rate."""
 WATCHED_MAX: Final = 100_000
 """How many tombstones to track until they are old enough; any others follow when these are gone."""
 
@@ -104,14 +104,14 @@ class TombstoneCollector:
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
         self.total = Collected()
         self._reply_epoch = 0
-        self.is_settled: Callable[[], bool] = always
+        self.is_finalized: Callable[[], bool] = always
         """Has the node recorded an epoch in which no move can begin? Else one that is not asked may have a path."""
         self._forgetting = 0
         self._quiet = asyncio.Event()
         self._quiet.set()
 
     def forget_replies(self) -> None:
-        """A node lost its disk: do not forget anything because of replies received so far (spec: Meet)."""
+        """A node lost its disk: do not forget anything because of replies received so far (spec: FenceDisk)."""
         self._reply_epoch += 1
 
     async def quiet(self) -> None:
@@ -127,8 +127,8 @@ class TombstoneCollector:
             page = await self._store.tombstones(after, PAGE)
             rows = ((row.path, row.register) for row in page.intact)
             due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
-            for first in range(0, len(due), COLLECTS_AT_ONCE_MAX):
-                batch = due[first : first + COLLECTS_AT_ONCE_MAX]
+            for first in range(0, len(due), COLLECT_CONCURRENCY):
+                batch = due[first : first + COLLECT_CONCURRENCY]
                 outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
                 collected += sum(outcomes)
                 self.total.kept += len(outcomes) - sum(outcomes)
@@ -168,7 +168,7 @@ class TombstoneCollector:
 
     async def _forget(self, path: str, accepted: Ballot) -> bool:
         slot, group = self._locate(path)
-        if not self.is_settled() or self._node_id not in group.nodes:
+        if not self.is_finalized() or self._node_id not in group.nodes:
             return False
         epoch = self._reply_epoch
         if (await self._store.read(path)).accepted != accepted:

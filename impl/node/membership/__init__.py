@@ -1,1 +1,4 @@
-"""Changes of membership: how nodes follow epochs, copy and drop slots, and count copies (docs/operate/membership.md)."""
+"""Changes of membership: how nodes follow epochs, copy and drop slots, and count copies.
+
+See docs/operate/membership.md.
+"""

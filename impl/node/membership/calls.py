@@ -12,7 +12,7 @@ from impl.errors import AmberioError, PeerError
 from impl.model import Ballot, PartRef, Register
 from impl.protocol.messages import State
 
-ANSWER_S: Final = 10.0
+RESPONSE_S: Final = 10.0
 Result = TypeVar("Result")
 
 
@@ -126,7 +126,7 @@ class Copies(msgspec.Struct, frozen=True):
 
     copies: dict[str, Copy]
     until: str | None = None
-    rotten: tuple[str, ...] = ()
+    corrupt: tuple[str, ...] = ()
 
 
 class Calls:
@@ -140,7 +140,7 @@ class Calls:
     async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
         """Ask any node, or this one. Raises AmberioError."""
         payload = wire.encode(call)
-        answer = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, ANSWER_S))
+        answer = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, RESPONSE_S))
         try:
             return msgspec.msgpack.decode(answer, type=result)
         except msgspec.DecodeError as error:

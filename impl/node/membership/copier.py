@@ -6,7 +6,7 @@ left to a full round of its register (`transfer.py`).
 
 from collections.abc import Collection, Mapping, Sequence
 
-from impl.model import VIRGIN, Head, Register
+from impl.model import UNPROMISED, Head, Register
 from impl.node.membership.calls import Calls, ReadRows, States, outcomes
 from impl.node.replica import records
 from impl.node.startup.wiring import Common, Serving
@@ -23,7 +23,7 @@ class Copier:
         self._locate = common.topology.locate
         self._epochs = common.record.epochs
         self._reads = common.topology.read_ids("m")
-        self._naming = serving.naming
+        self._pinning = serving.pinning
         self._coordinator = serving.coordinator
         self._calls = calls
 
@@ -56,9 +56,9 @@ class Copier:
         def decide(register: Register) -> Step:
             if reply_epoch != self._coordinator.reply_epoch:  # a later epoch, or a node has lost its disk
                 return Step(register, False, None)
-            return on_copy(register, dict(self._store.floors((slot,))).get(slot, VIRGIN), path, agreed)
+            return on_copy(register, dict(self._store.floors((slot,))).get(slot, UNPROMISED), path, agreed)
 
-        async with self._naming.held(path, agreed.head):
+        async with self._pinning.held(path, agreed.head):
             committed = await self._store.apply(path, slot, decide)
         if not committed.taken:
             return None

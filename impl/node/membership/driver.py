@@ -1,4 +1,4 @@
-"""Takes the cluster from one epoch to the next until it is settled. Spec: Begin and Finish of Membership.tla.
+"""Takes the cluster from one epoch to the next until it is finalized. Spec: Begin and Finish of Membership.tla.
 
 The first live node drives. If several believe that they are the first, the register lets one of them take each step.
 """
@@ -48,7 +48,7 @@ class Driver:
         """Take the next step, if it is due."""
         common, now, waits_for = self._common, self._epochs.current, ""
         overdue = self._overdue(now)
-        is_due = (overdue or not now.is_settled) and not now.pace.is_paused
+        is_due = (overdue or not now.is_finalized) and not now.pace.is_paused
         if is_due and common.liveness.first_live(now.serving) == common.topology.node_id:
             try:
                 if await self._register.read() is now:
@@ -84,7 +84,7 @@ class Driver:
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
-        if self._next.is_settled:
+        if self._next.is_finalized:
             await self.check_shards()
         return self._next
 

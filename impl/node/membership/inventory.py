@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.cluster import wire
-from impl.errors import AmberioError, BadBytes, InternalError, NotReady, RegisterLost
+from impl.errors import AmberioError, ChecksumMismatch, InternalError, NotReady, RegisterLost
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
 from impl.node.load import Load
 from impl.node.membership import calls
@@ -94,7 +94,7 @@ class Inventory:
     async def _is_good(self, slot: int, digest: str) -> bool:
         try:
             return await self._parts.check(slot, digest) is not None
-        except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
+        except (ChecksumMismatch, InternalError):  # corrupt, or on a sector that cannot be read
             return False
 
     async def _fence(self, slots: frozenset[int]) -> None:
@@ -110,17 +110,17 @@ class Inventory:
         if not all(self._store.health.values()):
             raise NotReady("a disk has failed, so the page would leave out objects")
         copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}
-        return Copies(copies, checked.next_after, tuple(row.path for row in checked.rotten))
+        return Copies(copies, checked.next_after, tuple(row.path for row in checked.corrupt))
 
     async def _at(self, paths: Sequence[str]) -> Copies:
-        copies, rotten = {}, []
+        copies, corrupt = {}, []
         for path in paths:
             with suppress(AmberioError):
                 try:
                     copies[path] = self._copy(path, await self._store.read(path))
                 except RegisterLost:
-                    rotten.append(path)
-        return Copies(copies, rotten=tuple(rotten))
+                    corrupt.append(path)
+        return Copies(copies, corrupt=tuple(corrupt))
 
     def _copy(self, path: str, register: Register) -> Copy:
         head = register.head
@@ -149,5 +149,5 @@ class Inventory:
         common, size_bytes = self._common, 0
         for place in common.settings.node(common.topology.node_id).disks:
             with suppress(OSError):  # an estimate can do without a disk that fails
-                size_bytes += engines.size_bytes(common.settings.storage.engine, place.path, common.doors.disk)
+                size_bytes += engines.size_bytes(common.settings.storage.engine, place.path, common.environment.disk)
         return size_bytes

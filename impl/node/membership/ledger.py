@@ -22,7 +22,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.bodies.shard import code_of
-from impl.errors import AmberioError, BadBytes, NoQuorum
+from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
 from impl.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.node.cache.tiering import Tiering
 from impl.node.erasure.holders import copies_in
@@ -173,7 +173,7 @@ class Ledger:
             async with self._throttle.batch():
                 answers = await self._ask(CheckRows(after), slots)
             until = min((each.until for each in answers.values() if each.until is not None), default=None)
-            known = (path for each in answers.values() for path in (*each.copies, *each.rotten))
+            known = (path for each in answers.values() for path in (*each.copies, *each.corrupt))
             listed = {path for path in known if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
             yield await self._entries(paths, answers, is_full=is_full, mends=mends), after
@@ -261,7 +261,7 @@ class Ledger:
             if self._tiering is None or not await self._tiering.verify(path, generation):
                 return None
         except AmberioError as error:
-            return InArchive("damaged" if isinstance(error, BadBytes) else "unchecked", str(error))
+            return InArchive("damaged" if isinstance(error, ChecksumMismatch) else "unchecked", str(error))
         return InArchive("verified")
 
     async def _holding(self, nodes: Sequence[str], slot: int, parts: Sequence[PartRef]) -> tuple[str, ...]:
@@ -273,7 +273,7 @@ class Ledger:
         """A row that has rotted may have been an object, unless an intact one says otherwise."""
         for path in without_copies:
             slot, group = self._locate(path)
-            if any(path in answers[node].rotten for node in group.nodes if node in answers):
+            if any(path in answers[node].corrupt for node in group.nodes if node in answers):
                 yield Entry(path, slot, (), group.nodes)
 
     async def _again(self, paths: list[str], newest: Mapping[str, Copy], nodes: Collection[str]) -> dict[str, Entry]:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from impl.errors import AmberioError, NotReady
-from impl.model import VIRGIN, Register
+from impl.model import UNPROMISED, Register
 from impl.node.membership.calls import Progress, outcomes
 from impl.node.membership.register import MembershipRegister
 from impl.node.membership.transfer import Transfer
@@ -76,13 +76,13 @@ class Mover:
 
     async def _drop(self, path: str, epoch: int) -> None:
         decide = partial(self._decide, path, epoch)
-        await self._store.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(VIRGIN))
+        await self._store.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(UNPROMISED))
 
     def _decide(self, path: str, epoch: int, register: Register) -> Step:
         return on_drop(register, path) if self._topology.epoch == epoch else Step(register, False, None)
 
     async def drop_lost(self, path: str) -> None:
-        """Drop a rotten row of a slot that this node does not hold. Raises AmberioError."""
+        """Drop a corrupt row of a slot that this node does not hold. Raises AmberioError."""
         epoch = self._topology.epoch
         await self._register.read()
         await self._common.record.keep()

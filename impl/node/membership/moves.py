@@ -68,7 +68,7 @@ class Moves(Collector):
         driver.check_shards = striping.check_settled
         looks = {"recording the epoch": common.record.keep, "moving": mover.look, "driving moves": driver.look}
         rest = every(common.clock, EVERY_S)
-        self.tasks = tuple(BackgroundTask(name, look, rest, rests_first=False) for name, look in looks.items())
+        self.tasks = tuple(BackgroundTask(name, look, rest, waits_first=False) for name, look in looks.items())
         self._is_started = False
         self._counting: asyncio.Task[None] | None = None
 

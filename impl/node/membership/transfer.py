@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final
 
 from impl.errors import NeverWritten, NotReady, PeerError
-from impl.model import VIRGIN, Register
+from impl.model import UNPROMISED, Register
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.membership.calls import (
     Calls,
@@ -36,11 +36,11 @@ from impl.protocol.membership import receivers
 from impl.protocol.read_leases import GRANT_MS
 from impl.storage.floors import raised_floor
 
-PATHS_AT_ONCE_MAX: Final = 32
+PATH_CONCURRENCY: Final = 32
 """A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
 FAILED_MAX: Final = 10_000
 """How many paths that cannot be copied are passed over, and tried again at the end."""
-SLOTS_AT_ONCE: Final = 16
+SLOT_CONCURRENCY: Final = 16
 PATH_BYTES_MIN: Final = 4 * 1024
 """What a path counts against the rate at least: a page of the database."""
 
@@ -83,8 +83,8 @@ class Transfer:
             return
         await self._take_floors()
         while self._without_parts:
-            await self._take_parts(self._without_parts[:SLOTS_AT_ONCE])
-            del self._without_parts[:SLOTS_AT_ONCE]
+            await self._take_parts(self._without_parts[:SLOT_CONCURRENCY])
+            del self._without_parts[:SLOT_CONCURRENCY]
         while self._after is not None:
             self._after = await self._take_paths(self._after)
             self._copied.clear()
@@ -116,7 +116,7 @@ class Transfer:
         self._check_quorums(answers, failures)
         floors: dict[int, Register] = {}
         for slot, floor in (each for answer in answers.values() for each in answer):
-            floors[slot] = raised_floor(floors.get(slot, VIRGIN), floor)
+            floors[slot] = raised_floor(floors.get(slot, UNPROMISED), floor)
         await self._common.store.raise_floors(floors)
         self._slots_of = {node: slots_of[node] for node in answers}
         self._fenced_s = self._common.clock.monotonic_s()
@@ -162,8 +162,8 @@ class Transfer:
         listed = {path for paths, _ in pages.values() for path in paths if until is None or path <= until}
         paths, fenced = sorted(listed - self._copied), {node: self._slots_of[node] for node in pages}
         failures = []
-        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
-            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], fenced)
+        for first in range(0, len(paths), PATH_CONCURRENCY):
+            failures += await self._take_batch(paths[first : first + PATH_CONCURRENCY], fenced)
         if len(self._failed) + len(failures) > FAILED_MAX:
             raise NotReady(f"more than {FAILED_MAX} paths are not copied, such as {failures[0]}")
         self._failed |= listed - self._copied
@@ -172,8 +172,8 @@ class Transfer:
     async def _take_failed(self) -> None:
         """Try again what was passed over, so that an object that is lost keeps no other from being copied."""
         paths, failures = sorted(self._failed), []
-        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
-            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], self._slots_of)
+        for first in range(0, len(paths), PATH_CONCURRENCY):
+            failures += await self._take_batch(paths[first : first + PATH_CONCURRENCY], self._slots_of)
             self._failed -= self._copied
         if failures:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")

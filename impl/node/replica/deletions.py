@@ -52,7 +52,7 @@ class DeletionAgreement:
         self._reply_epoch = 0
 
     def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
         self._reply_epoch += 1
 
     def chosen(self, path: str, ballot: Ballot) -> None:

@@ -1,8 +1,8 @@
 """A replica accepts a head only once it has every part that the head refers to. All handling of parts relies on this.
 
 So the parts of a chosen head are on a write quorum, the replicas that accepted it, no matter who stored them there and
-when. And a node can tell from its own registers alone which of its parts are garbage (upkeep/garbage_collector.py). The
-consequences:
+when. And a node can tell from its own registers alone which of its parts are garbage
+(maintenance/garbage_collector.py). The consequences:
 
 - *A request to accept arrives late*, even days after its parts were stored, and they have been collected since. The
   replica fetches them from another replica first, and refuses the request if none has them. Nothing is chosen that
@@ -36,13 +36,13 @@ from impl.environment import Clock
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
-    BadBytes,
+    ChecksumMismatch,
     DiskFull,
     NotInArchive,
     NotReady,
     RegisterLost,
 )
-from impl.model import NULL_VERSION, UPLOAD_PARTS_START, VIRGIN, Head, PartRef, Register, replicated
+from impl.model import NULL_VERSION, UNPROMISED, UPLOAD_PARTS_START, Head, PartRef, Register, replicated
 from impl.node.coordinator.uploads import Source, Uploads
 from impl.node.erasure.names import Names
 from impl.node.topology import Locate
@@ -66,7 +66,7 @@ def names_parts(path: str, head: Head | None) -> bool:
     return bool(head.parts) or any(version.parts for version in head.older)
 
 
-class Naming:
+class PartPinning:
     """Ensures that parts are here before heads that refer to them."""
 
     def __init__(
@@ -131,7 +131,7 @@ class Naming:
             if needed:
                 missing = await self._still_missing(slot, needed, looks)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
-            if doubted := _doubted(own, head):
+            if doubted := _invalidated(own, head):
                 missing = await self._missing(slot, doubted)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
             yield
@@ -159,7 +159,7 @@ class Naming:
         try:
             return await self._store.read(path)
         except RegisterLost:
-            return VIRGIN
+            return UNPROMISED
 
     def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
         """The archive, which may have the body of `head` by now, or still that of `own`."""
@@ -194,7 +194,7 @@ class Naming:
             except DiskFull:
                 raise
             except AmberioError as error:
-                if not (may_be_lost and isinstance(error, BadBytes)):
+                if not (may_be_lost and isinstance(error, ChecksumMismatch)):
                     raise NotReady(f"a head of {path!r} names parts that are not here yet: {error}") from error
                 log.error("a body is lost: no replica has all of it", path=path, reason=str(error))
 
@@ -214,10 +214,10 @@ def _relied_on(own: Register, head: Head) -> set[str]:
     return older | {ref.digest for ref in replicated(own.head.parts)}
 
 
-def _doubted(own: Register, head: Head) -> list[PartRef]:
+def _invalidated(own: Register, head: Head) -> list[PartRef]:
     """The parts that `head` takes over, and that may have been evicted before the archive's record was dropped.
 
-    Such a register (spec: Doubt) looks like one that was never archived.
+    Such a register (spec: Invalidate) looks like one that was never archived.
     """
     if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
         return []

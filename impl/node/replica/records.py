@@ -12,7 +12,7 @@ from impl.cluster.peers import Peers
 from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.protocol.messages import Read, State
-from impl.protocol.tiering import on_confirm, on_set_aside
+from impl.protocol.tiering import on_confirm, on_quarantine
 from impl.storage.interface import Registers
 
 
@@ -24,13 +24,13 @@ def take_over(store: Registers, path: str, slot: int, states: Iterable[State]) -
                 on_confirm,
                 path=path,
                 generation=state.archived,
-                by="told",
+                by="learned",
                 cause=state.event,
-                was_reported_settled=state.is_settled,
+                was_reported_finalized=state.is_finalized,
             )
             store.apply_then(path, slot, decide, lambda _: None)
-        if state.set_aside is not None and state.head is not None:
-            refuse = partial(on_set_aside, generation=state.head.generation, why=state.set_aside)
+        if state.quarantined is not None and state.head is not None:
+            refuse = partial(on_quarantine, generation=state.head.generation, why=state.quarantined)
             store.apply_then(path, slot, refuse, lambda _: None)
 
 

@@ -1,7 +1,8 @@
 """The node as a replica: answers coordinators from its own disk.
 
 A step is durable, and its event is flushed, before its answer is sent. The rules are in `impl/protocol/acceptor.py`. A
-head that refers to parts is accepted once these are here (`part_pinning.py`); meanwhile it does not block other requests.
+head that refers to parts is accepted once these are here (`part_pinning.py`); meanwhile it does not block other
+requests.
 """
 
 import asyncio
@@ -15,12 +16,12 @@ import structlog
 from impl.cluster import wire
 from impl.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overloaded, as_ours
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
-from impl.node.replica.part_pinning import LOOKS, Naming, names_parts
+from impl.node.replica.part_pinning import LOOKS, PartPinning, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
 from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, Reply, Request, State
 from impl.protocol.read_leases import LEASED
-from impl.protocol.tiering import on_confirm, on_set_aside
+from impl.protocol.tiering import on_confirm, on_quarantine
 from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
 from impl.storage.interface import Lists, ReplicaState
@@ -39,12 +40,12 @@ Respond = Callable[[Reply], None]
 class Replica:
     """This node's acceptors."""
 
-    def __init__(self, store: ReplicaState, tracer: Tracer, naming: Naming, total_slots: int) -> None:
+    def __init__(self, store: ReplicaState, tracer: Tracer, pinning: PartPinning, total_slots: int) -> None:
         self.before_reporting: Callable[[], Awaitable[None]] = _at_once
         self.grant: Callable[[str, str], bool] = lambda path, holder: False
         self.is_foreign: Callable[[str], bool] = lambda path: False
         self._store = store
-        self._naming = naming
+        self._pinning = pinning
         self._accepting: dict[asyncio.Task[None], None] = {}
         self._tracer = tracer
         self._total_slots = total_slots
@@ -82,7 +83,7 @@ class Replica:
         try:
             if self.is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
-            async with self._naming.held(request.path, request.head, LOOKS):
+            async with self._pinning.held(request.path, request.head, LOOKS):
                 committed = await self._store.apply(request.path, self._slot_of(request.path), decide)
         except Exception as error:  # the coordinator must get an answer, whatever went wrong
             if not isinstance(error, AmberioError):
@@ -99,7 +100,7 @@ class Replica:
 
     async def scan(self, scan: wire.Scan) -> Rows:
         """This node's registers in a range of paths, without bodies."""
-        return await answer_scan(self._store, self._tracer, scan)
+        return await respond_to_scan(self._store, self._tracer, scan)
 
     async def at(self, paths: Sequence[str]) -> Rows:
         """This node's registers of these paths, without bodies; only the ballots of tombstones."""
@@ -122,9 +123,9 @@ class Replica:
             on_confirm,
             path=archived.path,
             generation=archived.generation,
-            by="told",
+            by="learned",
             cause=archived.event,
-            was_reported_settled=archived.is_settled,
+            was_reported_finalized=archived.is_finalized,
         )
         self._store.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
 
@@ -132,7 +133,7 @@ class Replica:
         """The archive refuses a head: stop waiting for it to be shipped, as the reporting replica did."""
         if self._is_behind(refused.path):
             return
-        decide = partial(on_set_aside, generation=refused.generation, why=refused.why)
+        decide = partial(on_quarantine, generation=refused.generation, why=refused.why)
         self._store.apply_then(refused.path, self._slot_of(refused.path), decide, lambda _: None)
 
     async def chosen(self, deletions: Sequence[tuple[str, Ballot]]) -> None:
@@ -148,7 +149,7 @@ class Replica:
         return await self._store.lacking(deletions)
 
     async def known(self, request: wire.Known) -> wire.KnownPage:
-        """A page of the paths that this node knows in some slots, for a node that lost its disk (spec: Tell).
+        """A page of the paths that this node knows in some slots, for a node that lost its disk (spec: Notify).
 
         Raises NotReady if this node is behind in one of them itself.
         """
@@ -159,7 +160,7 @@ class Replica:
             await self.before_reporting()
             cause = (request.cause,) if request.cause else ()
             event = self._tracer.emit(
-                events.Tell(cause=cause, read=request.read, slots=request.lost, total_slots=self._total_slots)
+                events.Notify(cause=cause, read=request.read, slots=request.lost, total_slots=self._total_slots)
             )
         paths, next_after = await self._store.known_page(request.slots, request.after, request.limit)
         return wire.KnownPage(event, paths, next_after, self._store.floors(request.slots))
@@ -208,7 +209,7 @@ def refuse_if_behind(store: Lists) -> None:
         raise NotReady(f"this node lost its disk, and has {len(store.behind)} slots to catch up")
 
 
-async def answer_scan(store: Lists, tracer: Tracer, scan: wire.Scan) -> Rows:
+async def respond_to_scan(store: Lists, tracer: Tracer, scan: wire.Scan) -> Rows:
     """This node's part of a list, for itself or another node; raises NotReady (spec/tla/Lists.tla, Show)."""
     refuse_if_behind(store)
     if scan.may_pack:
@@ -276,6 +277,6 @@ def _state(register: Register, head: Head | None, event: str) -> State:
         head,
         event,
         register.archived,
-        register.is_settled,
-        register.set_aside,
+        register.is_finalized,
+        register.quarantined,
     )

@@ -1,13 +1,13 @@
-"""Decides which life a starting node is in (impl/storage/disk_generations.py): is its disk new, or was an earlier one lost?
+"""Decides a starting node's disk generation: is its disk new, or was an earlier one lost?
 
 *A disk with data* may be an old copy, restored from a backup, that lacks recent promises and accepted heads. So a
 starting node asks all others how far its disks had come (impl/storage/marks.py). An old copy is set aside, which leaves
 an empty disk. The node waits only briefly for nodes that do not answer: most starts are normal, and some node may be
 down. So an old copy goes undetected while all nodes that know better are unreachable.
 
-*An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks
-all others which of its lives they know. They know every life in which it may have voted, as a link records the life
-before it carries any message (impl/cluster/disk_generations.py). Once enough have answered (`rejoining.may_decide`), the node
+*An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all others
+which of its lives they know. They know every life in which it may have voted, as a link records the life before it
+carries any message (impl/cluster/disk_generations.py). Once enough have answered (`rejoining.may_decide`), the node
 begins the life after the highest one reported, or the first if none was. In a later life, the slots that were lost are
 behind. If the node has other disks with data, the same answers show whether those are old copies.
 
@@ -22,16 +22,16 @@ from typing import Final
 
 import structlog
 
-from impl.cluster.disk_generations import Lives
+from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
-from impl.cluster.listener import Door, Upgraded
+from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.liveness import Liveness
 from impl.cluster.marks import Marks, old_copies
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
-from impl.cluster.wire import Hello, Life
+from impl.cluster.wire import DiskGeneration, Hello
 from impl.config.settings import Settings
 from impl.environment import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
@@ -41,9 +41,9 @@ from impl.node.topology import Topology, topology_of
 from impl.protocol.membership import Membership
 from impl.protocol.rejoining import may_count, may_decide
 from impl.storage.disk_generations import FIRST
-from impl.storage.interface import LifeRecord
+from impl.storage.interface import DiskGenerationRecord
 
-ANSWER_S: Final = 1.0
+RESPONSE_S: Final = 1.0
 AGAIN_S: Final = 0.1
 SOON_S: Final = 0.01
 LOG_EVERY_S: Final = 10.0
@@ -53,26 +53,28 @@ CLOSE_REASON: Final = "this node has asked what it must know to start, and conne
 log = structlog.get_logger(__name__)
 
 
-def begin_first_life(store: LifeRecord, node_id: str) -> None:
+def begin_first_disk_generation(store: DiskGenerationRecord, node_id: str) -> None:
     """Begin the first life: the operator says that the disks are new. Raises ConfigError if one was used, DiskFull."""
-    if store.life:
+    if store.disk_generation:
         raise ConfigError(
             f"a disk of {node_id} is empty, but another one is not, so it is none that is new; start without --init"
         )
     store.initialise(FIRST, ())
 
 
-def begin_life(store: LifeRecord, topology: Topology, reported: Collection[int]) -> None:
+def begin_disk_generation(store: DiskGenerationRecord, topology: Topology, reported: Collection[int]) -> None:
     """Begin the life after the highest that this node or any other knows of. Raises DiskFull."""
-    life = 1 + max((store.life, *reported))
+    disk_generation = 1 + max((store.disk_generation, *reported))
     lost: list[int] = []
-    if life > FIRST:
+    if disk_generation > FIRST:
         # also slots that it does not hold: it may have gained them in an epoch that it has yet to learn of
         lost = [slot for slot in range(len(topology.groups)) if store.is_lost(slot)]
         log.warning(
-            "a disk was lost: what it held is to be caught up", life=life, slots=len({*lost} & {*topology.slots})
+            "a disk was lost: what it held is to be caught up",
+            disk_generation=disk_generation,
+            slots=len({*lost} & {*topology.slots}),
         )
-    store.initialise(life, lost)
+    store.initialise(disk_generation, lost)
 
 
 class Uninitialised:
@@ -83,7 +85,7 @@ class Uninitialised:
         identity: NodeIdentity,
         membership: Membership,
         settings: Settings,
-        store: LifeRecord,
+        store: DiskGenerationRecord,
         agreed: SettingsRecord,
         *,
         clock: Clock,
@@ -99,7 +101,7 @@ class Uninitialised:
         endpoint = Endpoint(
             identity,
             Secret(settings.auth.cluster_secret),
-            Lives(store, is_asking=True),
+            DiskGenerations(store, is_asking=True),
             liveness,
             clock=clock,
             random=random,
@@ -113,10 +115,10 @@ class Uninitialised:
         self._groups = topology.groups
         self._others = topology.others
         self._clock = clock
-        self._answers: dict[str, Life] = {}
+        self._answers: dict[str, DiskGeneration] = {}
         self._presenting = Presenting()
         self._peers = Peers(endpoint, dialled_at)
-        self._door = Door(endpoint, self._others, None, self._peers.dialled_by)
+        self._door = PeerListener(endpoint, self._others, None, self._peers.dialled_by)
         self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
 
     def _addresses(self) -> Mapping[str, tuple[str, int]]:
@@ -188,7 +190,7 @@ class Uninitialised:
     @property
     def old_copies(self) -> Collection[int]:
         """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
-        if any(answer.life > self._store.life for answer in self._answers.values()):
+        if any(answer.disk_generation > self._store.disk_generation for answer in self._answers.values()):
             return tuple(self._store.marks)
         found = (old_copies(self._node_id, self._store, answer.marks) for answer in self._answers.values())
         return frozenset[int]().union(*found)
@@ -196,20 +198,20 @@ class Uninitialised:
     @property
     def not_restored(self) -> Sequence[str]:
         """The nodes that were not restored along with this one, though the operator said that all were."""
-        life = self._store.life if self._store.is_restored else 0
-        return sorted(node for node, answer in self._answers.items() if 0 < answer.life < life)
+        disk_generation = self._store.disk_generation if self._store.is_restored else 0
+        return sorted(node for node, answer in self._answers.items() if 0 < answer.disk_generation < disk_generation)
 
-    async def reported_lives(self) -> Collection[int]:
+    async def reported_disk_generations(self) -> Collection[int]:
         """The lives of this node that the others know of, once enough of them have answered."""
         await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
-        return [answer.life for answer in self._answers.values()]
+        return [answer.disk_generation for answer in self._answers.values()]
 
     async def _ask_until(self, is_done: Callable[[], bool]) -> None:
-        log_at_s = self._clock.monotonic_s() + ANSWER_S  # a short wait is normal, and not worth a warning
+        log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a warning
         while not is_done():
-            await asyncio.gather(*(self._ask(node, ANSWER_S) for node in self._others if node not in self._answers))
+            await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in self._others if node not in self._answers))
             if self._agreed.is_withdrawn and not self.has_agreed_settings:
-                await self._presenting.poll(self._peers, self._others, ANSWER_S)
+                await self._presenting.poll(self._peers, self._others, RESPONSE_S)
             if not is_done():
                 await self._clock.sleep(AGAIN_S)
                 if self._clock.monotonic_s() >= log_at_s:
@@ -236,6 +238,6 @@ class Uninitialised:
 
     async def _ask(self, node: str, timeout_s: float) -> None:
         try:
-            self._answers[node] = await self._peers.ask_life(node, timeout_s)
+            self._answers[node] = await self._peers.ask_disk_generation(node, timeout_s)
         except PeerError as error:
             log.debug("no answer yet", peer=node, error=str(error))

@@ -22,7 +22,7 @@ from impl.errors import ConfigError, Damaged
 from impl.model import slot_of
 from impl.node.coordinator.rounds import Rounds
 from impl.node.membership.record import Record
-from impl.node.startup.bootstrap import Uninitialised, begin_first_life, begin_life
+from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.settings_record import SettingsRecord
 from impl.protocol.membership import Membership
 from impl.storage import engines
@@ -55,7 +55,7 @@ class Release(Protocol):
     def release(self) -> None: ...
 
 
-class Doors:
+class Environment:
     """The node's interfaces to the outside world: the real ones, unless a simulator passes its own.
 
     `lock` locks a data directory. `archive` opens the archive of the given settings; its flag says whether that archive
@@ -122,7 +122,7 @@ class _Start:
     settings: Settings
     cluster: Cluster
     node_id: str
-    doors: Doors
+    environment: Environment
     may_migrate: bool = True
 
     @property
@@ -139,7 +139,7 @@ class _Start:
 
     @property
     def disks(self) -> dict[Path, Disk]:
-        return {place.path: self.doors.disk_at(place.path) for place in self.me.disks}
+        return {place.path: self.environment.disk_at(place.path) for place in self.me.disks}
 
     @cached_property
     def record(self) -> Record:
@@ -155,14 +155,14 @@ async def open_node(
     cluster: Cluster,
     node_id: str,
     log: structlog.stdlib.BoundLogger,
-    doors: Doors,
+    environment: Environment,
     may_migrate: bool,
 ) -> Opened:
     """Open the disks of a node and complete its last trace; on an error, everything is closed again.
 
     Raises ConfigError if a disk cannot be used, DiskFull.
     """
-    start = _Start(settings, cluster, node_id, doors, may_migrate)
+    start = _Start(settings, cluster, node_id, environment, may_migrate)
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
@@ -184,9 +184,11 @@ async def open_node(
     room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
     await room.look()
     start.record.epochs.follow(partial(_note_copies, disks.each))
-    bodies = doors.disk if start.is_durable else MemoryDisk(start.budget)
+    bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
-        log.warning("this node keeps its data in memory only, and loses it when it stops", life=store.life)
+        log.warning(
+            "this node keeps its data in memory only, and loses it when it stops", disk_generation=store.disk_generation
+        )
     return Opened(store, directories, bodies, tracer, rounds, room, locks, start.record)
 
 
@@ -197,7 +199,7 @@ def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> Non
 
 def _use_reserves(start: _Start) -> list[Reserve]:
     """Free the reserved space on the node's disks for the start."""
-    space_at = start.doors.space_at if start.is_durable else lambda _: start.budget
+    space_at = start.environment.space_at if start.is_durable else lambda _: start.budget
     reserves = [Reserve(place.path, space_at) for place in start.me.disks]
     for reserve in reserves:
         reserve.use()
@@ -222,7 +224,7 @@ def _lock(start: _Start) -> ExitStack:
     """Lock the data directories of this node; raises ConfigError if another process holds one."""
     with ExitStack() as locks:
         for place in start.me.disks:
-            locks.callback(start.doors.lock(place.path).release)
+            locks.callback(start.environment.lock(place.path).release)
         return locks.pop_all()
 
 
@@ -237,7 +239,7 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
     for place in me.disks:
 
         def open_store(directory: Path = place.path) -> RegisterStore:
-            opening = engines.Opening(start.doors.disk_at(directory), start.budget, start.may_migrate)
+            opening = engines.Opening(start.environment.disk_at(directory), start.budget, start.may_migrate)
             return RegisterStore(
                 engines.open_engine(settings.storage.engine, directory, opening),
                 settings.limits.cache_bytes // len(me.disks),
@@ -267,7 +269,7 @@ async def _open_current_disks(start: _Start, undo: ExitStack) -> _OpenedDisks:
         old = await (_old_copies(start, disks.store) if disks.store.is_initialised else _be_born(start, disks))
         if not old:
             return disks
-        _set_aside(start, disks, old)
+        _quarantined(start, disks, old)
 
 
 async def _old_copies(start: _Start, store: Store) -> Collection[int]:
@@ -280,7 +282,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         uninitialised.open()
         if not await uninitialised.has_compared(AT_ONCE_S) or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
-            async with start.doors.receive(uninitialised):
+            async with start.environment.receive(uninitialised):
                 await uninitialised.has_compared(COMPARE_S)
                 await uninitialised.agree_on_settings()
         if uninitialised.not_restored:
@@ -294,7 +296,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         await uninitialised.close()
 
 
-def _set_aside(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None:
+def _quarantined(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None:
     """Set aside the databases of these disks, so that the node treats the disks as empty.
 
     They are kept in case somebody needs them. Parts stay where they are: their names are their digests, so they are
@@ -309,39 +311,39 @@ def _set_aside(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None
 
 
 def _move_aside(start: _Start, directory: Path, why: str) -> None:
-    kept = engines.move_aside(start.settings.storage.engine, directory, why, start.doors.disk_at(directory))
+    kept = engines.move_aside(start.settings.storage.engine, directory, why, start.environment.disk_at(directory))
     log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
 
 
 async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
     """Begin a life on a node with an empty disk, unless other disks are old copies; returns those."""
-    if start.doors.is_new:
-        begin_first_life(disks.store, start.node_id)
+    if start.environment.is_new:
+        begin_first_disk_generation(disks.store, start.node_id)
         return ()
     uninitialised = _uninitialised(start, disks.store)
-    async with start.doors.receive(uninitialised):
+    async with start.environment.receive(uninitialised):
         try:
             uninitialised.open()
-            lives = await uninitialised.reported_lives()
+            disk_generations = await uninitialised.reported_disk_generations()
             old = {each.disk for each in disks.each if each.is_initialised}.intersection(uninitialised.old_copies)
             if not old:
-                begin_life(disks.store, uninitialised.topology, lives)
+                begin_disk_generation(disks.store, uninitialised.topology, disk_generations)
             return old
         finally:
             await uninitialised.close()
 
 
 def _uninitialised(start: _Start, store: Store) -> Uninitialised:
-    doors = start.doors
+    environment = start.environment
     uninitialised = Uninitialised(
         NodeIdentity(start.node_id, 0, start.cluster.cluster_id, agreed_values(start.settings)),
         start.record.epochs.current,
         start.settings,
         store,
         start.agreed,
-        clock=doors.clock,
-        random=doors.random,
-        network=doors.network,
+        clock=environment.clock,
+        random=environment.random,
+        network=environment.network,
     )
     uninitialised.epochs.follow(start.record.epochs.enter)
     return uninitialised
@@ -351,11 +353,11 @@ def initialise(
     settings: Settings,
     cluster: Cluster,
     node_id: str,
-    doors: Doors | None = None,
+    environment: Environment | None = None,
     may_migrate: bool = True,
 ) -> None:
     """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
-    start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
+    start = _Start(settings, cluster, node_id, environment or Environment(), may_migrate)
     if not start.is_durable:
         raise ConfigError(
             f"storage.engine is {settings.storage.engine}, which cannot record that it is new: start all nodes "
@@ -365,32 +367,32 @@ def initialise(
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store
         if not store.is_initialised:
-            begin_first_life(store, node_id)
+            begin_first_disk_generation(store, node_id)
 
 
 def accept_copies(
-    settings: Settings, cluster: Cluster, node_id: str, doors: Doors | None = None, may_migrate: bool = True
+    settings: Settings, cluster: Cluster, node_id: str, environment: Environment | None = None, may_migrate: bool = True
 ) -> None:
     """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
-    start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
+    start = _Start(settings, cluster, node_id, environment or Environment(), may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store
         if not store.is_initialised:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
-        store.be_restored(store.life + 1)
+        store.be_restored(store.disk_generation + 1)
 
 
 def accept_settings(settings: Settings, cluster: Cluster, node_id: str) -> None:
     """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
-    start = _Start(settings, cluster, node_id, Doors())
+    start = _Start(settings, cluster, node_id, Environment())
     with _lock(start):
         start.agreed.confirm()
 
 
 def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
-    settings, node_id, doors = start.settings, start.node_id, start.doors
+    settings, node_id, environment = start.settings, start.node_id, start.environment
     if not settings.trace.enabled:
         store.begin()
         return NoTrace()
@@ -401,7 +403,9 @@ def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) 
     if added:
         log.info("completed the trace of the last incarnation", events=added)
     store.begin()
-    tracer = FileTrace(directory, node_id, store.incarnation, doors.clock.now_ms, store.prune_events, doors.disk)
+    tracer = FileTrace(
+        directory, node_id, store.incarnation, environment.clock.now_ms, store.prune_events, environment.disk
+    )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
     return tracer
 

@@ -4,7 +4,7 @@ An acceptor that has forgotten its promises must not vote. First, every other no
 gave in its earlier life, and confirms that. From then on, whatever was decided with the help of those replies is on the
 disks of others. Then this node asks enough replicas to share one with each quorum that it was in for all paths that
 they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was decided there.
-Spec: Lose, Meet, Gather, Tell, Rejoin and Back of spec/tla/Healing.tla.
+Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/tla/Healing.tla.
 
 The node does not coordinate before all others have confirmed, and its replica refuses requests until it is back
 (replica.py).
@@ -22,23 +22,23 @@ from impl import metrics
 from impl.cluster import wire
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NotReady
-from impl.model import NO_BALLOT, VIRGIN, Register, vacant
+from impl.model import NO_BALLOT, UNPROMISED, Register, vacant
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.rejoining import enough_others, is_sole_receiver
 from impl.storage.floors import raised_floor
-from impl.storage.interface import LifeRecord
+from impl.storage.interface import DiskGenerationRecord
 from impl.trace import Tracer
 
 EVERY_S: Final = 0.5
 """The pause after a failed attempt to come back: some other node is down."""
 PATHS_MAX: Final = 1000
 """How many paths to ask for at a time."""
-REJOINS_AT_ONCE_MAX: Final = 16
-FIRST_LIFE: Final = 1
-LOSE_LIFE: Final = "lose_life"
+REJOIN_CONCURRENCY: Final = 16
+FIRST_DISK_GENERATION: Final = 1
+LOSE_DISK_GENERATION: Final = "lose_disk_generation"
 LOSE_INCARNATION: Final = "lose_incarnation"
 LOSE_SEQ: Final = "lose_seq"
 
@@ -51,7 +51,7 @@ class Rejoiner(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: LifeRecord,
+        store: DiskGenerationRecord,
         coordinator: Coordinator,
         peers: Peers,
         tracer: Tracer,
@@ -70,7 +70,7 @@ class Rejoiner(Collector):
         self._timing = timing
         self._slots = _lost(topology, store.behind)
         self._informed: dict[str, str] = {}
-        self._limit = asyncio.Semaphore(REJOINS_AT_ONCE_MAX)
+        self._limit = asyncio.Semaphore(REJOIN_CONCURRENCY)
         self.rejoined = 0
         self.keep_epoch: Callable[[], Awaitable[None]]
         self.fetch_uploaded: Callable[[], Awaitable[None]]
@@ -124,16 +124,16 @@ class Rejoiner(Collector):
         This must be the first event of the life, also on a node that is no replica: it lost the ballot rounds it had
         used.
         """
-        store, life = self._store, self._store.life
-        if life == FIRST_LIFE:
+        store, disk_generation = self._store, self._store.disk_generation
+        if disk_generation == FIRST_DISK_GENERATION:
             return ""
-        if await store.recall(LOSE_LIFE) < life:
+        if await store.recall(LOSE_DISK_GENERATION) < disk_generation:
             event = self._tracer.emit(events.Lose(slots=self._slots, total_slots=len(self._groups)))
             self._tracer.flush()
             if event:
                 await store.remember(LOSE_INCARNATION, store.incarnation)
                 await store.remember(LOSE_SEQ, int(event.rpartition(".")[2]))
-            await store.remember(LOSE_LIFE, life)
+            await store.remember(LOSE_DISK_GENERATION, disk_generation)
         if not self._tracer.enabled:
             return ""
         return f"{self._node_id}.{await store.recall(LOSE_INCARNATION)}.{await store.recall(LOSE_SEQ)}"
@@ -141,7 +141,10 @@ class Rejoiner(Collector):
     async def _inform_others(self, lose: str) -> None:
         """Make all others discard this node's earlier replies; raises NotReady while one does not answer."""
         missing = [node for node in self._others if node not in self._informed]
-        calls = (self._peers.meet(node, self._store.life, lose, self._slots, self._timing.step_s) for node in missing)
+        calls = (
+            self._peers.meet(node, self._store.disk_generation, lose, self._slots, self._timing.step_s)
+            for node in missing
+        )
         for node, answer in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
             if isinstance(answer, str):
                 self._informed[node] = answer
@@ -224,4 +227,4 @@ def _highest(floors: Iterable[Register]) -> Register:
     highest = Register(NO_BALLOT, NO_BALLOT, vacant(0))
     for floor in floors:
         highest = raised_floor(highest, floor)
-    return highest if highest.promised else VIRGIN
+    return highest if highest.promised else UNPROMISED

@@ -103,7 +103,7 @@ class Presenting:
 
         async def ask(node: str) -> None:
             with suppress(PeerError):
-                is_serving = (await peers.ask_life(node, timeout_s)).is_serving
+                is_serving = (await peers.ask_disk_generation(node, timeout_s)).is_serving
                 link = links[node] = peers.link_to(node)
                 if is_serving or (link is not None and link is self._links.get(node)):
                     agreeing[node] = is_serving

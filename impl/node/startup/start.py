@@ -30,7 +30,7 @@ from impl.node.cache.refusals import Refusals
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import Tier
 from impl.node.cache.tiering import Exchange, Tiering
-from impl.node.cache.write_back import Archivist
+from impl.node.cache.write_back import WriteBackScheduler
 from impl.node.coordinator.read_repair import ReadRepair
 from impl.node.erasure.wiring import Striping
 from impl.node.in_use import InUse
@@ -46,7 +46,7 @@ from impl.node.quorums import Quorums
 from impl.node.replica.deletions import EVERY_S as AGREE_EVERY_S
 from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.records import Records
-from impl.node.startup.opening import Doors, open_node
+from impl.node.startup.opening import Environment, open_node
 from impl.node.startup.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.startup.rejoiner import Rejoiner
 from impl.node.startup.running import Running
@@ -75,62 +75,62 @@ async def start_node(
     cluster: Cluster,
     node_id: str,
     log: structlog.stdlib.BoundLogger,
-    doors: Doors | None = None,
+    environment: Environment | None = None,
     may_migrate: bool = True,
 ) -> Running:
     """Start one node, which dials the others in the background. Data of an older format is migrated if `may_migrate`.
 
     Raises ConfigError if its disk cannot be used, DiskFull.
     """
-    doors = doors or Doors()
-    opened = await open_node(settings, cluster, node_id, log, doors, may_migrate)
+    environment = environment or Environment()
+    opened = await open_node(settings, cluster, node_id, log, environment, may_migrate)
     identity = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id, agreed_values(settings))
     epochs = opened.record.epochs
-    common = gather(settings, topology_of(identity, epochs), opened, doors)
+    common = gather(settings, topology_of(identity, epochs), opened, environment)
     serving = build(common, opened.rounds)
     quorums = Quorums(common.topology, common.peers)
     tiering = await _tiering(common, serving) if settings.archive.kind != "none" else None
     rejoiner = _rejoiner(common, serving)
     status = _status(common, opened.room, quorums, epochs, rejoiner)
-    upkeep = _upkeep(common, serving, tiering, opened.room)
-    server = _peer_server(common, serving, upkeep)
-    striping = server.shards = Striping(common, serving, lambda: upkeep.gc.grace_s, upkeep.until_collection)
+    maintenance = _maintenance(common, serving, tiering, opened.room)
+    server = _peer_server(common, serving, maintenance)
+    striping = server.shards = Striping(common, serving, lambda: maintenance.gc.grace_s, maintenance.until_collection)
     recoverer = Recoverer(common.store, serving.coordinator, common.clock)
-    recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, rests_first=True)
-    rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), rests_first=False)
+    recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, waits_first=True)
+    rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), waits_first=False)
     marking = _marking(common, serving, server)
-    seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
+    seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), waits_first=True)
     await rejoiner.trace_loss()
     node = await _node(common, serving, tiering, status, opened.locks)
-    moves = _moves(common, serving, upkeep, striping, tiering, node)
+    moves = _moves(common, serving, maintenance, striping, tiering, node)
     server.on_call = moves.calls.serve
     rejoiner.fetch_uploaded = partial(fetch_uploaded, common, serving, moves.calls)
     common.peers.open()
     marking.start()
     seeing_room.start()
     if tiering is not None:
-        serving.naming.source = tiering.source
+        serving.pinning.source = tiering.source
         tiering.start()
     recovering.start()
     if common.store.behind:
         rejoining.start()
     if settings.healing.enabled:
-        for task in upkeep.tasks:
+        for task in maintenance.tasks:
             task.start()
     striping.start()
     in_use = _in_use(common, serving, server, striping, tiering)
-    tasks = (recovering, rejoining, marking, seeing_room, *upkeep.tasks)
+    tasks = (recovering, rejoining, marking, seeing_room, *maintenance.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
-    collectors = _collectors(common, serving, upkeep, tiering)
+    collectors = _collectors(common, serving, maintenance, tiering)
     running = Running(
         common,
         node,
         server,
-        upkeep.healer,
-        upkeep.gc,
+        maintenance.healer,
+        maintenance.gc,
         tiering,
         moves=moves,
-        tasks=(moves, striping, *tasks, upkeep.repair, serving.leases, serving.replica),
+        tasks=(moves, striping, *tasks, maintenance.repair, serving.leases, serving.replica),
         in_use=in_use,
         collectors=(rejoiner, recoverer, quorums, opened.room, in_use, moves, striping.totals, *collectors),
         background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks, *striping.tasks)),
@@ -145,10 +145,10 @@ async def _node(common: Common, serving: Serving, tiering: Tiering | None, statu
     """What the APIs talk to; with a log tier if one is configured, which is not started yet."""
     kind = Node if common.settings.log.backend == "none" else LoggedNode
     node = kind(
-        common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=common.doors.random
+        common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=common.environment.random
     )
     if isinstance(node, LoggedNode):
-        node.log = await common.doors.log_tier(common.settings, node.node_id, locks)
+        node.log = await common.environment.log_tier(common.settings, node.node_id, locks)
         node.log.shipper.time = node.quorum_time
     return node
 
@@ -160,11 +160,11 @@ def _status(common: Common, room: Room, quorums: Quorums, epochs: Epochs, rejoin
     )
 
 
-def _peer_server(common: Common, serving: Serving, upkeep: "_Upkeep") -> PeerServer:
+def _peer_server(common: Common, serving: Serving, maintenance: "_Maintenance") -> PeerServer:
     server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
     server.on_recall = serving.leases.release
-    server.on_meet = _on_meet(common, serving, upkeep)
-    serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
+    server.on_fence_disk = _on_fence_disk(common, serving, maintenance)
+    serving.reader.on_behind, server.on_behind = maintenance.repair.is_behind, maintenance.repair.on_report
     return server
 
 
@@ -174,8 +174,8 @@ def _marking(common: Common, serving: Serving, server: PeerServer) -> Background
     common.store.raise_marks(common.marks)
     common.marks.on_old_copies = partial(common.store.leave, reason=OLD_COPY)
     # not on a replaced disk, nor on an old copy of one
-    serving.coordinator.knows_its_claims = lambda: common.store.life == FIRST and common.marks.is_confirmed
-    return BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), rests_first=True)
+    serving.coordinator.knows_its_claims = lambda: common.store.disk_generation == FIRST and common.marks.is_confirmed
+    return BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), waits_first=True)
 
 
 def _in_use(common: Common, serving: Serving, server: PeerServer, striping: Striping, tiering: Tiering | None) -> InUse:
@@ -208,7 +208,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     if not was_there and (store.behind or not topology.is_serving):  # only a founding node begins an archive
         await store.remember(key_of(wanted), 1)
         was_there = True
-    tier = Tier(await common.doors.archive(wanted, was_there), wanted)
+    tier = Tier(await common.environment.archive(wanted, was_there), wanted)
     reach = Reach(tier, store, was_there)
     fetcher = Fetcher(tier, store, parts, reach)
     shipper = Shipper(
@@ -224,7 +224,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     )
     refusals = Refusals(topology, tier, store, shipper, common.peers, liveness=liveness, clock=clock)
     records = Records(topology, store, common.peers, common.timing)
-    archivist = Archivist(
+    write_back = WriteBackScheduler(
         topology, wanted, store, shipper, refusals, records, reach=reach, liveness=liveness, clock=clock
     )
     evictor = Evictor(
@@ -248,19 +248,21 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
         reserved=() if common.settings.log.backend == "none" else (common.settings.log.prefix,),
     )
     tasks = [
-        BackgroundTask("shipping", archivist.ship_due, archivist.until_more, rests_first=False),
-        BackgroundTask("reaching the archive", reach.look, every(clock, REACH_EVERY_S), rests_first=False),
-        BackgroundTask("refused", refusals.retry_due, every(clock, wanted.refused_again_s), rests_first=True),
-        BackgroundTask("settling", archivist.settle_due, every(clock, archivist.settle_every_s), rests_first=True),
+        BackgroundTask("shipping", write_back.ship_due, write_back.until_more, waits_first=False),
+        BackgroundTask("reaching the archive", reach.look, every(clock, REACH_EVERY_S), waits_first=False),
+        BackgroundTask("refused", refusals.retry_due, every(clock, wanted.refused_again_s), waits_first=True),
+        BackgroundTask(
+            "settling", write_back.finalize_due, every(clock, write_back.finalize_every_s), waits_first=True
+        ),
     ]
     if wanted.evict_above_bytes:
-        tasks.append(BackgroundTask("evicting", evictor.look_if_stored, every(clock, EVICT_EVERY_S), rests_first=True))
-    exchange = Exchange(shipper, archivist, refusals, reach, fetcher, evictor, importer, tasks)
+        tasks.append(BackgroundTask("evicting", evictor.look_if_stored, every(clock, EVICT_EVERY_S), waits_first=True))
+    exchange = Exchange(shipper, write_back, refusals, reach, fetcher, evictor, importer, tasks)
     return Tiering(tier, exchange, store, parts, topology.locate)
 
 
 @dataclass(frozen=True)
-class _Upkeep:
+class _Maintenance:
     """The background tasks that maintain this node's data."""
 
     healer: Healer
@@ -274,9 +276,9 @@ class _Upkeep:
     tasks: Sequence[BackgroundTask]
 
 
-def _upkeep(common: Common, serving: Serving, tiering: Tiering | None, room: Room) -> _Upkeep:
+def _maintenance(common: Common, serving: Serving, tiering: Tiering | None, room: Room) -> _Maintenance:
     topology, healing, clock, timing = common.topology, common.settings.healing, common.clock, common.timing
-    healer = Healer(topology, common.store, serving.naming, serving.coordinator, common.peers, timing=timing)
+    healer = Healer(topology, common.store, serving.pinning, serving.coordinator, common.peers, timing=timing)
     collector = _tombstone_collector(common, serving, tiering)
     agreement = DeletionAgreement(topology, common.store, common.peers, clock=clock, timing=timing)
     serving.coordinator.on_deleted = agreement.chosen
@@ -313,47 +315,49 @@ def _upkeep(common: Common, serving: Serving, tiering: Tiering | None, room: Roo
     )
     row_scrubber = RowScrubber(common.store, clock, healing.scrub_row_bytes_per_s)
     tasks = (
-        BackgroundTask("healing", healer.look, every(clock, healing.every_s), rests_first=False),
-        BackgroundTask("agreement", agreement.look, every(clock, AGREE_EVERY_S), rests_first=False),
-        BackgroundTask("chosen deletions", agreement.send, agreement.until_chosen, rests_first=True),
-        BackgroundTask("tombstones", collector.collect, every(clock, healing.tombstones_every_s), rests_first=False),
-        BackgroundTask("parts", gc.look, rest, rests_first=True),
-        BackgroundTask("scrubbing", scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
-        BackgroundTask("scrubbing rows", row_scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
+        BackgroundTask("healing", healer.look, every(clock, healing.every_s), waits_first=False),
+        BackgroundTask("agreement", agreement.look, every(clock, AGREE_EVERY_S), waits_first=False),
+        BackgroundTask("chosen deletions", agreement.send, agreement.until_chosen, waits_first=True),
+        BackgroundTask("tombstones", collector.collect, every(clock, healing.tombstones_every_s), waits_first=False),
+        BackgroundTask("parts", gc.look, rest, waits_first=True),
+        BackgroundTask("scrubbing", scrubber.scrub, every(clock, healing.parts_every_s), waits_first=False),
+        BackgroundTask("scrubbing rows", row_scrubber.scrub, every(clock, healing.parts_every_s), waits_first=False),
     )
-    return _Upkeep(healer, repair, collector, agreement, gc, scrubber, row_scrubber, rest, tasks)
+    return _Maintenance(healer, repair, collector, agreement, gc, scrubber, row_scrubber, rest, tasks)
 
 
-def _forget_replies(serving: Serving, upkeep: _Upkeep) -> None:
-    for counting in (serving.coordinator, serving.reader, serving.lister, upkeep.collector, upkeep.agreement):
+def _forget_replies(serving: Serving, maintenance: _Maintenance) -> None:
+    for counting in (serving.coordinator, serving.reader, serving.lister, maintenance.collector, maintenance.agreement):
         counting.forget_replies()
 
 
 def _moves(
-    common: Common, serving: Serving, upkeep: _Upkeep, striping: Striping, tiering: Tiering | None, node: Node
+    common: Common, serving: Serving, maintenance: _Maintenance, striping: Striping, tiering: Tiering | None, node: Node
 ) -> Moves:
     """The changes of membership; from here on, the node follows them."""
 
     async def before_reporting() -> None:
         await common.record.keep()
-        await upkeep.collector.quiet()
+        await maintenance.collector.quiet()
 
     serving.replica.before_reporting = before_reporting
-    upkeep.collector.is_settled = lambda: common.record.is_kept and common.record.epochs.current.is_settled
+    maintenance.collector.is_finalized = lambda: common.record.is_kept and common.record.epochs.current.is_finalized
     moves = Moves(common, serving, node, striping, tiering, before_reporting)
-    moves.epochs.follow(lambda _: _forget_replies(serving, upkeep))
+    moves.epochs.follow(lambda _: _forget_replies(serving, maintenance))
     moves.epochs.follow(moves.follow)
     return moves
 
 
-def _on_meet(common: Common, serving: Serving, upkeep: _Upkeep) -> Callable[[str, str, tuple[int, ...] | None], str]:
-    """The handler for another node's lost disk: discard all replies so far, and trace it (spec: Meet)."""
+def _on_fence_disk(
+    common: Common, serving: Serving, maintenance: _Maintenance
+) -> Callable[[str, str, tuple[int, ...] | None], str]:
+    """The handler for another node's lost disk: discard all replies so far, and trace it (spec: FenceDisk)."""
 
     def discard_replies(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-        _forget_replies(serving, upkeep)
+        _forget_replies(serving, maintenance)
         causes = (cause,) if cause else ()
         return common.tracer.emit(
-            events.Meet(cause=causes, of=node, slots=slots, total_slots=len(common.topology.groups))
+            events.FenceDisk(cause=causes, of=node, slots=slots, total_slots=len(common.topology.groups))
         )
 
     return discard_replies
@@ -375,7 +379,9 @@ def _tombstone_collector(common: Common, serving: Serving, tiering: Tiering | No
     )
 
 
-def _collectors(common: Common, serving: Serving, upkeep: _Upkeep, tiering: Tiering | None) -> tuple[Collector, ...]:
+def _collectors(
+    common: Common, serving: Serving, maintenance: _Maintenance, tiering: Tiering | None
+) -> tuple[Collector, ...]:
     """All Prometheus collectors of this node."""
     return (
         serving.coordinator.metrics,
@@ -383,11 +389,11 @@ def _collectors(common: Common, serving: Serving, upkeep: _Upkeep, tiering: Tier
         common.parts,
         LinkMetrics(common.endpoint.counters),
         common.liveness.clocks,
-        HealingMetrics(upkeep.healer.total),
-        CollectorMetrics(upkeep.collector.total),
-        upkeep.gc,
-        upkeep.scrubber,
-        upkeep.row_scrubber,
-        upkeep.repair,
+        HealingMetrics(maintenance.healer.total),
+        CollectorMetrics(maintenance.collector.total),
+        maintenance.gc,
+        maintenance.scrubber,
+        maintenance.row_scrubber,
+        maintenance.repair,
         *(tiering.collectors if tiering is not None else ()),
     )

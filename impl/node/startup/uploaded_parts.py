@@ -15,7 +15,7 @@ from impl.node.membership.calls import Calls, ListParts
 from impl.node.startup.wiring import Common, Serving
 from impl.storage.uses import Part
 
-SLOTS_AT_ONCE: Final = 64
+SLOT_CONCURRENCY: Final = 64
 
 log = structlog.get_logger(__name__)
 
@@ -42,8 +42,8 @@ async def _only_elsewhere(common: Common, calls: Calls) -> set[Part]:
     for node in tuple(topology.others):
         shared = [slot for slot in lost if node in topology.groups[slot].nodes]
         with suppress(AmberioError):  # the other replicas have most of its parts, too
-            for first in range(0, len(shared), SLOTS_AT_ONCE):
-                slots = shared[first : first + SLOTS_AT_ONCE]
+            for first in range(0, len(shared), SLOT_CONCURRENCY):
+                slots = shared[first : first + SLOT_CONCURRENCY]
                 listed = await calls.ask(node, ListParts(frozenset(slots)), list[Part])
                 missing |= set(listed).difference(await common.parts.names(slots))
     return missing

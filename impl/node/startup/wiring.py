@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from functools import partial
 
-from impl.cluster.disk_generations import Lives
+from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.liveness import Liveness
 from impl.cluster.marks import Marks
@@ -23,13 +23,13 @@ from impl.node.membership.addresses import addresses
 from impl.node.membership.record import Record
 from impl.node.node import Requests
 from impl.node.replica.grants import Grants
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
-from impl.node.startup.opening import Doors, Opened
+from impl.node.startup.opening import Environment, Opened
 from impl.node.topology import Topology
 from impl.protocol.rejoining import may_count
 from impl.storage.interface import Store
-from impl.storage.layout import Dealt
+from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.shards import ShardStore
 from impl.trace import Tracer
@@ -42,7 +42,7 @@ class Common:
     settings: Settings
     topology: Topology
     timing: Timing
-    doors: Doors
+    environment: Environment
     store: Store
     parts: PartStore
     shards: ShardStore
@@ -54,45 +54,45 @@ class Common:
 
     @property
     def clock(self) -> Clock:
-        return self.doors.clock
+        return self.environment.clock
 
     @property
     def liveness(self) -> Liveness:
         return self.endpoint.liveness
 
 
-def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors) -> Common:
+def gather(settings: Settings, topology: Topology, opened: Opened, environment: Environment) -> Common:
     node_id = topology.node_id
     dialled_at = addresses(settings, opened.record.epochs.current, topology.others)
-    marks = Marks(node_id, dialled_at, opened.store, doors.clock, partial(may_count, topology.groups, node_id))
+    marks = Marks(node_id, dialled_at, opened.store, environment.clock, partial(may_count, topology.groups, node_id))
     endpoint = Endpoint(
         topology.identity,
         Secret(settings.auth.cluster_secret),
-        Lives(opened.store),
-        Liveness(Hello(node_id, topology.identity.incarnation), dialled_at, doors.clock, marks),
-        clock=doors.clock,
-        random=doors.random,
-        network=doors.network,
+        DiskGenerations(opened.store),
+        Liveness(Hello(node_id, topology.identity.incarnation), dialled_at, environment.clock, marks),
+        clock=environment.clock,
+        random=environment.random,
+        network=environment.network,
         before_bytes=opened.tracer.flush,
     )
     endpoint.liveness.has_failed_disk = lambda: not all(opened.store.health.values())
     endpoint.carry(opened.record.epochs)
-    places = Dealt(opened.directories)
+    places = MultiDiskLayout(opened.directories)
 
-    def has_room(slot: int) -> bool:
-        return opened.room.has_room_for_parts(opened.directories[slot])
+    def has_free_space(slot: int) -> bool:
+        return opened.room.has_space_for_parts(opened.directories[slot])
 
     return Common(
         settings=settings,
         topology=topology,
         timing=Timing(
             request_s=settings.limits.request_s,
-            attempt_life_s=max(settings.healing.tombstone_grace_s, settings.limits.request_s),
+            attempt_lifetime_s=max(settings.healing.tombstone_grace_s, settings.limits.request_s),
         ),
-        doors=doors,
+        environment=environment,
         store=opened.store,
-        parts=PartStore(places, opened.bodies, has_room),
-        shards=ShardStore(places, opened.bodies, has_room),
+        parts=PartStore(places, opened.bodies, has_free_space),
+        shards=ShardStore(places, opened.bodies, has_free_space),
         tracer=opened.tracer,
         endpoint=endpoint,
         marks=marks,
@@ -105,7 +105,7 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
 class Serving(Requests):
     """The parts that serve requests of clients, and those that also serve other nodes."""
 
-    naming: Naming
+    pinning: PartPinning
     replica: Replica
 
 
@@ -121,18 +121,18 @@ def build(common: Common, rounds: Rounds) -> Serving:
         memory=Memory(limits.uploads_bytes_max, limits.downloads_bytes_max),
         prefer=common.liveness.by_preference,
     )
-    naming = Naming(store, common.parts, uploads, topology.locate, clock)
-    replica = Replica(store, tracer, naming, len(topology.groups))
+    pinning = PartPinning(store, common.parts, uploads, topology.locate, clock)
+    replica = Replica(store, tracer, pinning, len(topology.groups))
     coordinator = Coordinator(
         topology,
         store,
         replica,
-        naming,
+        pinning,
         rounds,
         peers,
         tracer=tracer,
         clock=clock,
-        random=common.doors.random,
+        random=common.environment.random,
         timing=timing,
     )
     reader = Reader(topology, replica, coordinator, peers, tracer, clock=clock, timing=timing)
@@ -141,12 +141,12 @@ def build(common: Common, rounds: Rounds) -> Serving:
     grants = _grants(common, leases)
     # after a restart, a node recalls leases from the members of the epoch that it has recorded
     replica.grant = lambda path, holder: common.record.is_kept and grants.grant(path, holder)
-    naming.recalled = grants.recalled
-    replica.is_foreign, naming.epoch = topology.is_foreign, lambda: topology.epoch
+    pinning.recalled = grants.recalled
+    replica.is_foreign, pinning.epoch = topology.is_foreign, lambda: topology.epoch
     uploads.current = lambda slot, group: topology.groups[slot]
     common.record.epochs.follow(lambda membership: grants.admit(membership.nodes()))
     common.record.epochs.follow(lambda _: lister.follow())
-    return Serving(coordinator, reader, lister, uploads, leases, naming, replica)
+    return Serving(coordinator, reader, lister, uploads, leases, pinning, replica)
 
 
 def _grants(common: Common, own: ReadLeases) -> Grants:

@@ -13,7 +13,7 @@ from impl.model import NO_BALLOT, ReplicaSet
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.rounds import Rounds
 from impl.node.limits import Timing
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import READ
@@ -55,7 +55,7 @@ async def coordinating(
 ) -> AsyncIterator[tuple[Coordinator, Others]]:
     """The coordinator of n1, and the other replicas of the group."""
     async with opened(directory) as store:
-        store.life = 1
+        store.disk_generation = 1
         rounds, others = Rounds("n1", store), Others()
         await rounds.open()
         yield (
@@ -63,7 +63,7 @@ async def coordinating(
                 seen_by("n1", group),
                 store,
                 cast(Replica, Silent()),
-                cast(Naming, None),
+                cast(PartPinning, None),
                 rounds,
                 cast(Peers, others),
                 tracer=Remembering(),

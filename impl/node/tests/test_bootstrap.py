@@ -7,7 +7,7 @@ import pytest
 from impl.cluster.handshake import NodeIdentity
 from impl.errors import ConfigError
 from impl.model import ReplicaSet
-from impl.node.startup.bootstrap import begin_first_life, begin_life
+from impl.node.startup.bootstrap import begin_disk_generation, begin_first_disk_generation
 from impl.node.topology import Topology
 from impl.storage.disks import join
 from impl.storage.interface import Store
@@ -21,22 +21,23 @@ TOPOLOGY = Topology(NodeIdentity("n1", 0, "c0ffee"), ("n1", "n2", "n3", "n4"), G
 
 
 @pytest.mark.parametrize(
-    ("reported", "life", "behind"), [((), 1, ()), ((0, 0), 1, ()), ((0, 1), 2, (0, 1, 2, 3)), ((4, 3), 5, (0, 1, 2, 3))]
+    ("reported", "disk_generation", "behind"),
+    [((), 1, ()), ((0, 0), 1, ()), ((0, 1), 2, (0, 1, 2, 3)), ((4, 3), 5, (0, 1, 2, 3))],
 )
 def test_an_empty_disk_begins_the_life_after_all_reported_ones_and_has_lost_all_slots_it_may_have(
-    tmp_path: Path, reported: tuple[int, ...], life: int, behind: tuple[int, ...]
+    tmp_path: Path, reported: tuple[int, ...], disk_generation: int, behind: tuple[int, ...]
 ) -> None:
     store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    begin_life(store, TOPOLOGY, reported)
-    assert (store.life, store.behind) == (life, frozenset(behind))
+    begin_disk_generation(store, TOPOLOGY, reported)
+    assert (store.disk_generation, store.behind) == (disk_generation, frozenset(behind))
     store.abandon()
 
 
 def test_the_disks_of_a_used_node_cannot_be_declared_new(tmp_path: Path) -> None:
     store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    begin_first_life(store, "n1")
+    begin_first_disk_generation(store, "n1")
     with pytest.raises(ConfigError, match="start without --init"):
-        begin_first_life(store, "n1")
+        begin_first_disk_generation(store, "n1")
     store.abandon()
 
 
@@ -58,7 +59,7 @@ def test_beside_a_disk_that_knows_a_later_life_than_the_others_a_new_one_begins_
     (configured[1].path / "registers.db").rename(tmp_path / "lost")
     node, stores = opened()
     lost = frozenset(slot for slot in (0, 1, 2, 3) if node.is_lost(slot))
-    begin_life(node, TOPOLOGY, (1, 0))
-    assert (node.life, node.behind) == (4, lost)
+    begin_disk_generation(node, TOPOLOGY, (1, 0))
+    assert (node.disk_generation, node.behind) == (4, lost)
     for store in stores:
         store.abandon()

@@ -91,7 +91,7 @@ class Tiering:
         self._lags = lags
         self._register, self._shipped = register, register.head_now
 
-    def check_room(self, path: str) -> None:
+    def check_free_space(self, path: str) -> None:
         if self._lags or self._register.head_now != self._shipped:
             raise Overloaded("too much waits for the archive")
 

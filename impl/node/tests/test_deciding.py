@@ -37,8 +37,8 @@ def run(story: Coroutine[Any, Any, None]) -> None:
 def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -> None:
     async def story() -> None:
         deciding = deciding_among(Others(n3=LONG_S))
-        deciding.count("n1", has_answered=True, agreed=None)
-        deciding.count("n2", has_answered=True, agreed=None)
+        deciding.count("n1", has_responded=True, agreed=None)
+        deciding.count("n2", has_responded=True, agreed=None)
         assert not await deciding.decided(LONG_S)
 
     run(story())
@@ -47,12 +47,12 @@ def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -
 def test_a_third_that_answered_lately_decides() -> None:
     async def story() -> None:
         deciding = deciding_among(Others(n1=LONG_S, n2=LONG_S))
-        deciding.count("n1", has_answered=True, agreed=None)
-        deciding.count("n2", has_answered=True, agreed=None)
+        deciding.count("n1", has_responded=True, agreed=None)
+        deciding.count("n2", has_responded=True, agreed=None)
         waiting = asyncio.ensure_future(deciding.decided(LONG_S))
         await asyncio.sleep(0.01)
         assert not waiting.done()
-        deciding.count("n3", has_answered=True, agreed=True)
+        deciding.count("n3", has_responded=True, agreed=True)
         assert await waiting
 
     run(story())
@@ -61,12 +61,12 @@ def test_a_third_that_answered_lately_decides() -> None:
 def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> None:
     async def story() -> None:
         deciding = deciding_among(Others(n2=LONG_S, n3=LONG_S))
-        deciding.count("n1", has_answered=True, agreed=None)
-        deciding.count("n2", has_answered=False, agreed=None)  # it is down, and has not disagreed
+        deciding.count("n1", has_responded=True, agreed=None)
+        deciding.count("n2", has_responded=False, agreed=None)  # it is down, and has not disagreed
         waiting = asyncio.ensure_future(deciding.decided(LONG_S))
         await asyncio.sleep(0.01)
         assert not waiting.done()
-        deciding.count("n3", has_answered=True, agreed=True)
+        deciding.count("n3", has_responded=True, agreed=True)
         assert await waiting
 
     run(story())
@@ -76,7 +76,7 @@ def test_what_our_own_replica_took_before_counts_as_an_answer() -> None:
     async def story() -> None:
         peers = cast(Peers, Others(n3=LONG_S))
         deciding = Deciding(peers, ("n2", "n3"), quorum=2, last_s=LONG_S, answered=1)
-        deciding.count("n2", has_answered=True, agreed=None)
+        deciding.count("n2", has_responded=True, agreed=None)
         assert not await deciding.decided(LONG_S)
 
     run(story())

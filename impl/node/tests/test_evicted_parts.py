@@ -9,10 +9,10 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.environment import RealClock
-from impl.errors import ArchiveCorrupted, BadBytes, NotReady
-from impl.model import NO_BALLOT, NULL_VERSION, VIRGIN, Ballot, Head, PartRef, Register, ReplicaSet
+from impl.errors import ArchiveCorrupted, ChecksumMismatch, NotReady
+from impl.model import NO_BALLOT, NULL_VERSION, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet
 from impl.node.coordinator.uploads import Source
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import on_accept
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept
@@ -33,15 +33,15 @@ def places(body: Iterable[PartRef]) -> dict[str, int]:
 
 
 class Replica:
-    """One replica: its register of the path, and its parts. It is the store, the parts and the uploads of `Naming`."""
+    """One replica: its register of the path, and its parts. It provides all dependencies of `PartPinning`."""
 
     def __init__(self, world: "World") -> None:
-        self.register: Register = VIRGIN
+        self.register: Register = UNPROMISED
         self.here: set[str] = set()
         self._world = world
         itself = cast(Any, self)
-        self._naming = Naming(itself, itself, itself, lambda path: (0, GROUP), RealClock())
-        self._naming.source = world.source
+        self._pinning = PartPinning(itself, itself, itself, lambda path: (0, GROUP), RealClock())
+        self._pinning.source = world.source
 
     async def read(self, path: str) -> Register:
         return self.register
@@ -57,13 +57,13 @@ class Replica:
         for ref in refs:
             if not any(ref.digest in replica.here for replica in self._world.up):
                 if source is None:
-                    raise BadBytes("nobody has it")
+                    raise ChecksumMismatch("nobody has it")
                 await source(ref)
             self.here.add(ref.digest)
 
     async def accept(self, ballot: Ballot, head: Head) -> bool:
         try:
-            async with self._naming.held(PATH, head):
+            async with self._pinning.held(PATH, head):
                 step = on_accept(self.register, Accept(PATH, ballot, head, NO_BALLOT))
         except NotReady:
             return False
@@ -137,7 +137,7 @@ class World:
         self.archive = self.chosen.parts
         for number in telling:
             replica = self.replicas[number]
-            confirmed = on_confirm(replica.register, PATH, self.chosen.generation, "told", "", True)
+            confirmed = on_confirm(replica.register, PATH, self.chosen.generation, "learned", "", True)
             replica.register = confirmed.register
 
     def check(self) -> None:

@@ -1,4 +1,4 @@
-"""A node that counts replies ignores those from before a disk was lost, and starts again (spec: Meet, Gather)."""
+"""A node that counts replies ignores those from before a disk was lost, and starts again (spec: FenceDisk, Gather)."""
 
 import asyncio
 from pathlib import Path

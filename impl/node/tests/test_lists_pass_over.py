@@ -13,7 +13,7 @@ from impl.cluster.peers import Peers
 from impl.cluster.wire import Scan
 from impl.errors import PeerError
 from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
-from impl.node.coordinator.lister import READS_AT_ONCE_MAX, SCAN_LIMIT_MAX, Lister
+from impl.node.coordinator.lister import READ_CONCURRENCY, SCAN_LIMIT_MAX, Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
 from impl.node.replica.deletions import DeletionAgreement
@@ -207,7 +207,7 @@ def test_a_list_sends_no_message_for_each_path_that_was_just_deleted(count: int,
 def test_a_replica_that_missed_many_deletions_costs_no_read_of_each() -> None:
     replicas = Replicas([STALE_AT_N3] * (2 * SCAN_LIMIT_MAX), {*NODES}, slow="n2")
     assert listed(replicas, set()) == set()
-    assert len(replicas.read) <= READS_AT_ONCE_MAX and len(replicas.messages) < 50
+    assert len(replicas.read) <= READ_CONCURRENCY and len(replicas.messages) < 50
 
 
 def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:

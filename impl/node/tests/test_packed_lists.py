@@ -17,7 +17,7 @@ from impl.errors import NotReady
 from impl.model import Head, ReplicaSet, Rows
 from impl.node.coordinator.lister import Lister, Listing, Objects, summarised
 from impl.node.limits import Timing
-from impl.node.replica.replica import answer_scan
+from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import seen_by
 from impl.node.tests.test_lister import NODE
 from impl.storage.interface import Store
@@ -45,7 +45,7 @@ async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple
         scans.append(scan)
         if forgets and len(scans) == 1:
             lister.forget_replies()
-        rows = await answer_scan(stores[1], NoTrace(), scan)
+        rows = await respond_to_scan(stores[1], NoTrace(), scan)
         return msgspec.msgpack.decode(msgspec.msgpack.encode(rows), type=Rows)
 
     async def read(path: str) -> Head | None:

@@ -12,14 +12,14 @@ from unittest.mock import patch
 import msgspec
 
 from impl.environment import RealClock, RealDisk
-from impl.errors import BadBytes, DiskFull
+from impl.errors import ChecksumMismatch, DiskFull
 from impl.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version
 from impl.node.coordinator.uploads import Source, Uploads
-from impl.node.replica.part_pinning import Naming
+from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Failure, Reply, State
-from impl.protocol.tiering import on_confirm, on_doubt
+from impl.protocol.tiering import on_confirm, on_invalidate
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.store import RegisterStore
@@ -38,7 +38,7 @@ class Others:
 
     def __init__(self, parts: PartStore) -> None:
         self.fetched: list[str] = []
-        self.error: BadBytes | DiskFull | None = None
+        self.error: ChecksumMismatch | DiskFull | None = None
         self._parts = parts
 
     async def have(self, slot: int, group: ReplicaSet, refs: Sequence[PartRef], source: Source | None = None) -> None:
@@ -80,7 +80,7 @@ class Node:
     async def evict(self, ref: PartRef) -> bool:
         """Delete a part as the evictor does once the archive has the first generation."""
         self.parts.uses.seen([], [(SLOT, ref.digest)], 0.0)
-        await self.store.apply(PATH, SLOT, partial(on_confirm, path=PATH, generation=1, by="look", cause=""))
+        await self.store.apply(PATH, SLOT, partial(on_confirm, path=PATH, generation=1, by="probe", cause=""))
         return await self.parts.discard(SLOT, ref.digest)
 
 
@@ -90,8 +90,8 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         parts = PartStore(Layout(directory), RealDisk())
         others = Others(parts)
 
-        naming = Naming(store, parts, cast(Uploads, others), lambda path: (SLOT, GROUP), RealClock())
-        replica = Replica(store, Remembering(), naming, SLOT + 1)
+        pinning = PartPinning(store, parts, cast(Uploads, others), lambda path: (SLOT, GROUP), RealClock())
+        replica = Replica(store, Remembering(), pinning, SLOT + 1)
         yield Node(store, parts, others, replica)
         await replica.close()
         await parts.close()
@@ -102,7 +102,7 @@ def test_a_head_whose_parts_nobody_has_is_refused_and_what_was_there_stays(tmp_p
         async with node(tmp_path) as one:
             assert isinstance(await one.accept(1, ONE), State)
             assert one.others.fetched == [ONE.digest]
-            one.others.error = BadBytes("nobody has it")
+            one.others.error = ChecksumMismatch("nobody has it")
             refused = await one.accept(2, TWO)
             assert isinstance(refused, Failure) and TWO.digest[:8] not in await one.here()
             assert "nobody has it" in refused.detail
@@ -128,7 +128,7 @@ def test_a_part_that_is_lost_here_does_not_stand_in_the_way_of_what_comes_after(
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
             (Layout(tmp_path).parts(SLOT) / ONE.digest).unlink()
-            one.others.error = BadBytes("nobody has it")
+            one.others.error = ChecksumMismatch("nobody has it")
             assert isinstance(await one.accept(2, ONE), State)
 
     asyncio.run(run())
@@ -144,7 +144,7 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
             amended = apply(Change("amend", "tags", attributes=(("tag", "new"),)), found).head
             assert isinstance(await one.accept_head(2, amended), State) and one.others.fetched == []
             marked = apply(Change("mark", "marker", versioned=True), amended).head
-            one.others.error = BadBytes("nobody has it")
+            one.others.error = ChecksumMismatch("nobody has it")
             assert isinstance(await one.accept_head(3, marked), Failure)
             one.others.error = None
             assert isinstance(await one.accept_head(4, marked), State) and one.others.fetched == [ONE.digest]
@@ -157,7 +157,7 @@ def test_an_evicted_part_is_fetched_even_if_the_archive_was_doubted_since(tmp_pa
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
             assert await one.evict(ONE)
-            await one.store.apply(PATH, SLOT, partial(on_doubt, path=PATH, generation=1, cause=""))
+            await one.store.apply(PATH, SLOT, partial(on_invalidate, path=PATH, generation=1, cause=""))
             assert isinstance(await one.accept(2, TWO, older=[ONE]), State)
             assert await one.here() == {ONE.digest, TWO.digest}
 

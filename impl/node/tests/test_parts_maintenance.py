@@ -1,4 +1,4 @@
-"""The upkeep of parts goes on where a disk has bad sectors, or has failed; and nothing that is in use is deleted."""
+"""The maintenance of parts continues if a disk has bad sectors, or has failed; nothing that is in use is deleted."""
 
 import asyncio
 import hashlib
@@ -18,7 +18,7 @@ from impl import metrics
 from impl.archive.tests.rig import Clock
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NeverWritten
-from impl.model import NO_BALLOT, PART_BYTES, VIRGIN, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
+from impl.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
 from impl.node.cache import evictor
 from impl.node.cache.evictor import Evictor
 from impl.node.coordinator.lister import Lister
@@ -30,11 +30,11 @@ from impl.node.tests.rig import seen_by
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
 from impl.storage.interface import Store
-from impl.storage.layout import Dealt
+from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.tests.rig import BadSectors, Remembering, head
 from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
-from impl.storage.tests.test_rotten_rows import rot
+from impl.storage.tests.test_corrupt_rows import rot
 from impl.tests.moved import assert_moved
 
 GROUP: Final = ReplicaSet(("n1", "n2"), 1)
@@ -80,7 +80,7 @@ class Node:
 
     store: Store
     parts: PartStore
-    layout: Dealt
+    layout: MultiDiskLayout
     disk: BadSectors
     clock: Clock = field(default_factory=Clock)
     other: Other = field(default_factory=Other)
@@ -123,7 +123,7 @@ class Node:
         """Accept a head that refers to the part of this path."""
         named = msgspec.structs.replace(head(1, None), parts=(PartRef(digest_of(path), len(body_of(path))),))
         accept = partial(on_accept, request=Accept(path, Ballot(1, "n1"), named, NO_BALLOT))
-        await self.store.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(VIRGIN))
+        await self.store.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(UNPROMISED))
 
     def there(self) -> set[str]:
         """The paths whose parts are on the disks."""
@@ -141,7 +141,7 @@ async def running(directory: Path, named: Sequence[str] = PATHS) -> AsyncIterato
     """A node with the parts of all paths, and heads of those in `named`."""
     opened = Opened(places(directory, "a", "b"))
     async with opened as store:
-        layout, disk = Dealt(opened.directories), BadSectors()
+        layout, disk = MultiDiskLayout(opened.directories), BadSectors()
         node = Node(store, PartStore(layout, disk), layout, disk)
         for path in PATHS:
             await node.parts.put(slot_of(path, SLOTS), digest_of(path), [body_of(path)])
@@ -175,7 +175,7 @@ def test_a_scrub_restores_parts_on_bad_sectors_and_goes_on_to_the_end(tmp_path: 
             began_s = node.clock.monotonic_s()
             await node.scrubber.scrub()
             total = node.scrubber.total
-            assert (total.passes, total.rotten, total.repaired) == (1, len(bad), len(bad))
+            assert (total.passes, total.corrupt, total.repaired) == (1, len(bad), len(bad))
             assert total.parts == len(PATHS) - len(bad), "the others were checked, too"
             for path in PATHS:
                 assert await node.parts.get(slot_of(path, SLOTS), digest_of(path)) == body_of(path)
@@ -237,22 +237,22 @@ def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_
     tmp_path: Path,
 ) -> None:
     async def story() -> None:
-        named, rotten = PATHS[::2], PATHS[0]
+        named, corrupt = PATHS[::2], PATHS[0]
         async with running(tmp_path, named):
             pass
         for disk in ("a", "b"):
-            rot(tmp_path / disk, "head = x'c1'", rotten)
+            rot(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
-            slot = slot_of(rotten, SLOTS)
+            slot = slot_of(corrupt, SLOTS)
             await node.parts.put(slot, digest_of("another"), [body_of("another")])
             await node.collect()
             assert node.there() == set(named)
-            assert set(await node.parts.names([slot])) == {(slot, digest_of(path)) for path in (rotten, "another")}
+            assert set(await node.parts.names([slot])) == {(slot, digest_of(path)) for path in (corrupt, "another")}
             assert unreadable(node) == 1
             assert_moved(node.collector, metrics.GC_SLOTS_UNREADABLE)
-            await node.write(rotten)
+            await node.write(corrupt)
             await node.collect()
-            assert set(await node.parts.names([slot])) == {(slot, digest_of(rotten))}
+            assert set(await node.parts.names([slot])) == {(slot, digest_of(corrupt))}
             assert unreadable(node) == 0
 
     asyncio.run(story())
@@ -266,7 +266,7 @@ def unreadable(node: Node) -> float:
 
 def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
     async def story() -> None:
-        rotten, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
+        corrupt, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
         beside = next(path for path in map("q/{}".format, count()) if slot_of(path, SLOTS) == slot)
         async with running(tmp_path) as node:
             await node.parts.put(slot, digest_of(beside), [body_of(beside)])
@@ -274,10 +274,10 @@ def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_othe
             for path in (*PATHS, beside):
                 await node.store.apply(path, slot_of(path, SLOTS), _archived)
         for disk in ("a", "b"):
-            rot(tmp_path / disk, "head = x'c1'", rotten)
+            rot(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
             await node.evictor.look()
-            assert node.there() == {rotten}
+            assert node.there() == {corrupt}
             assert node.file_of(beside).exists()
 
     asyncio.run(story())
@@ -311,7 +311,7 @@ def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_t
 ) -> None:
     async def story() -> None:
         monkeypatch.setattr(evictor, "UNCONFIRMED_MAX", 1)
-        monkeypatch.setattr(evictor, "PARTS_AT_ONCE", 1)
+        monkeypatch.setattr(evictor, "PART_CONCURRENCY", 1)
         async with running(tmp_path) as node:
             for path in PATHS:
                 await node.store.apply(path, slot_of(path, SLOTS), _archived)
@@ -343,7 +343,7 @@ def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
 ) -> None:
     async def story() -> None:
         monkeypatch.setattr(evictor, "FILES_MAX", 2)
-        monkeypatch.setattr(evictor, "SLOTS_AT_ONCE", 1)
+        monkeypatch.setattr(evictor, "SLOT_CONCURRENCY", 1)
         by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
         async with running(tmp_path) as node:
             for path in by_slot[4:]:
@@ -357,4 +357,4 @@ def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
 
 
 def _archived(register: Register) -> Step:
-    return Step(msgspec.structs.replace(register, archived=register.generation, is_settled=True), True, None)
+    return Step(msgspec.structs.replace(register, archived=register.generation, is_finalized=True), True, None)

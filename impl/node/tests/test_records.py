@@ -8,8 +8,8 @@ from typing import Any, Final, cast
 from impl.archive.settings import ArchiveSettings
 from impl.cluster.peers import Peers
 from impl.errors import PeerError
-from impl.model import Ballot, ReplicaSet, SetAside
-from impl.node.cache.write_back import REPORT_S, Archivist
+from impl.model import Ballot, Quarantine, ReplicaSet
+from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
 from impl.node.limits import Timing
 from impl.node.replica.records import Records, take_over
 from impl.node.tests.rig import seen_by
@@ -21,9 +21,9 @@ from impl.tests.waiting import until
 SLOT: Final = 0
 GROUP: Final = ReplicaSet(("n2", "n1", "n3"), 2)
 ACCEPTED: Final = Ballot(1, "n1")
-SHIPPED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5", archived=1, is_settled=True)
+SHIPPED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5", archived=1, is_finalized=True)
 UNSHIPPED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5")
-REFUSED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5", set_aside=SetAside("access denied", 1))
+REFUSED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5", quarantined=Quarantine("access denied", 1))
 
 
 class Others:
@@ -61,12 +61,12 @@ async def until_nothing_waits(store: RegisterStore) -> None:
     await until(lambda: not store.backlog.registers)
 
 
-def archivist(store: RegisterStore, others: Others, rooms: Any = None) -> Archivist:
-    """An Archivist as in start.py; without `rooms`, it must not get as far as the archive."""
+def write_back(store: RegisterStore, others: Others, rooms: Any = None) -> WriteBackScheduler:
+    """An WriteBackScheduler as in start.py; without `rooms`, it must not get as far as the archive."""
     given: Any = others
     records = Records(seen_by("n1", GROUP), store, cast(Peers, others), Timing())
     settings = ArchiveSettings(kind="directory", mode="write_back")
-    return Archivist(
+    return WriteBackScheduler(
         seen_by("n1", GROUP), settings, store, rooms, rooms, records, reach=rooms, liveness=given, clock=given
     )
 
@@ -76,7 +76,7 @@ def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path:
         take_over(store, "p", SLOT, (UNSHIPPED, SHIPPED))
         await until_nothing_waits(store)
         found = await store.read("p")
-        assert (found.archived, found.is_settled) == (1, True)
+        assert (found.archived, found.is_finalized) == (1, True)
 
     run(tmp_path, story)
 
@@ -85,7 +85,7 @@ def test_what_the_archive_refuses_is_set_aside_where_it_is_taken_over(tmp_path: 
     async def story(store: RegisterStore) -> None:
         take_over(store, "p", SLOT, (REFUSED,))
         await until_nothing_waits(store)
-        assert (await store.read("p")).set_aside == REFUSED.set_aside
+        assert (await store.read("p")).quarantined == REFUSED.quarantined
 
     run(tmp_path, story)
 
@@ -93,7 +93,7 @@ def test_what_the_archive_refuses_is_set_aside_where_it_is_taken_over(tmp_path: 
 def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path) -> None:
     async def story(store: RegisterStore) -> None:
         others = Others(SHIPPED)
-        ships = archivist(store, others)
+        ships = write_back(store, others)
         await ships.ship_due()
         assert not others.asked, "a report may yet arrive"
         others.now_s += REPORT_S
@@ -107,7 +107,7 @@ def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path)
 def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
     async def story(store: RegisterStore) -> None:
         others = Others(PeerError("n2 did not answer in time"))
-        ships = archivist(store, others)
+        ships = write_back(store, others)
         for _ in range(4):
             await ships.ship_due()
             await asyncio.sleep(0.01)

@@ -14,8 +14,8 @@ from impl.node.coordinator.rounds import Rounds
 class Reserving:
     """The part of a store that Rounds needs, on a slow disk (impl/storage/tests has the real one)."""
 
-    def __init__(self, life: int = 1) -> None:
-        self.life = life
+    def __init__(self, disk_generation: int = 1) -> None:
+        self.disk_generation = disk_generation
         self.asked_to = 0
         self.durable_to = 0
 
@@ -37,14 +37,14 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rounds_module, "ROUNDS_BLOCK", 5)
 
 
-lives = st.lists(st.lists(st.integers(0, 60), min_size=1, max_size=8), min_size=1, max_size=4)
+disk_generations = st.lists(st.lists(st.integers(0, 60), min_size=1, max_size=8), min_size=1, max_size=4)
 
 
 @settings(
     max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
-@given(lives)
-def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(lives: list[list[int]]) -> None:
+@given(disk_generations)
+def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(disk_generations: list[list[int]]) -> None:
     store = Reserving()
     dealt: list[Ballot] = []
 
@@ -60,7 +60,7 @@ def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(lives: list[li
 
         await asyncio.gather(*map(ask, asked))
 
-    for asked in lives:
+    for asked in disk_generations:
         asyncio.run(live(asked))
         store.killed()
     assert len(set(dealt)) == len(dealt)
@@ -69,12 +69,12 @@ def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(lives: list[li
 @settings(
     max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
-@given(st.lists(st.tuples(st.integers(1, 3), lives), min_size=1, max_size=4))
+@given(st.lists(st.tuples(st.integers(1, 3), disk_generations), min_size=1, max_size=4))
 def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
     begun: list[tuple[int, list[list[int]]]],
 ) -> None:
     dealt: dict[int, list[Ballot]] = {}
-    life = 0
+    disk_generation = 0
 
     async def live(store: Reserving, asked: list[int]) -> None:
         rounds = Rounds("n1", store)  # type: ignore[arg-type]  # not a whole store
@@ -82,12 +82,12 @@ def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_di
         for above in asked:
             ballot = await rounds.fresh(Ballot(above, "n2"))
             assert ballot > Ballot(above, "n2") and ballot.round <= store.durable_to
-            dealt[store.life].append(ballot)
+            dealt[store.disk_generation].append(ballot)
 
     for gap, starts in begun:
-        life += gap
-        dealt[life] = []
-        store = Reserving(life)
+        disk_generation += gap
+        dealt[disk_generation] = []
+        store = Reserving(disk_generation)
         for asked in starts:
             asyncio.run(live(store, asked))
             store.killed()

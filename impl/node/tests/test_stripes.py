@@ -141,7 +141,7 @@ def test_one_shard_of_a_local_code_is_rebuilt_from_its_group() -> None:
 
 
 def test_the_stripe_with_the_fewest_spare_shards_is_repaired_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(repairer, "REPAIRS_AT_ONCE", 1)
+    monkeypatch.setattr(repairer, "REPAIR_CONCURRENCY", 1)
     cluster = Cluster(RS)
     stripes = [cluster.holding(b"%d" % at, without) for at, without in enumerate(([5], [4, 5], [3]))]
     cluster.left_after_a_pass()

@@ -39,12 +39,12 @@ class Room:
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     """A Tiering as in start.py, with only those parts that have to be closed."""
     absent: Any = SimpleNamespace()
-    archive, archivist, fetcher, importer = (
+    archive, write_back, fetcher, importer = (
         Room(name, closed, is_silent=is_silent and name == "archive")
         for name in ("archive", "archivist", "fetcher", "importer")
     )
-    tasks = [BackgroundTask("shipping", absent, absent, rests_first=True)]
-    exchange: list[Any] = [absent, archivist, absent, absent, fetcher, absent, importer, tasks]
+    tasks = [BackgroundTask("shipping", absent, absent, waits_first=True)]
+    exchange: list[Any] = [absent, write_back, absent, absent, fetcher, absent, importer, tasks]
     tier = Tier(cast(Archive, archive), ArchiveSettings())
     return Tiering(tier, Exchange(*exchange), absent, absent, absent)
 
@@ -86,7 +86,7 @@ class Refusing:
 
 
 @pytest.mark.parametrize(
-    ("error", "is_of_object", "told", "outcome"),
+    ("error", "is_of_object", "expected", "outcome"),
     [
         (ArchiveRefused("403 AccessDenied"), True, NotArchived, "unknown"),
         (ArchiveRefused("403 InvalidAccessKeyId"), False, OutcomeUnknown, "unknown"),
@@ -95,7 +95,7 @@ class Refusing:
     ],
 )
 def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_very_object(
-    error: AmberioError, is_of_object: bool | AmberioError, told: type[AmberioError], outcome: str
+    error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
 ) -> None:
     async def story() -> None:
         absent: Any = SimpleNamespace()
@@ -108,4 +108,4 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
 
     with pytest.raises(OutcomeUnknown) as raised:
         run_in_idle_time(story())
-    assert (type(raised.value), raised.value.outcome) == (told, outcome)
+    assert (type(raised.value), raised.value.outcome) == (expected, outcome)

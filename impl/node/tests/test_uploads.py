@@ -8,7 +8,15 @@ import msgspec
 import pytest
 
 from impl.cluster.peers import Peers
-from impl.errors import AmberioError, BadBytes, DiskFull, InternalError, NeverWritten, NoQuorum, ReplacedMeanwhile
+from impl.errors import (
+    AmberioError,
+    ChecksumMismatch,
+    DiskFull,
+    InternalError,
+    NeverWritten,
+    NoQuorum,
+    ReplacedMeanwhile,
+)
 from impl.model import Head, PartRef, ReplicaSet, Version
 from impl.node.coordinator.uploads import Uploads, unless_replaced
 from impl.node.limits import Timing
@@ -88,8 +96,8 @@ def test_a_part_on_a_disk_that_fails_is_not_called_lost() -> None:
 
 
 def test_a_part_that_nobody_has_whole_is_lost() -> None:
-    with pytest.raises(BadBytes, match="could not be had"):
-        read(Parts(BadBytes("rotten")), Others(n2=MISSING, n3=b"other bytes"))
+    with pytest.raises(ChecksumMismatch, match="could not be had"):
+        read(Parts(ChecksumMismatch("corrupt")), Others(n2=MISSING, n3=b"other bytes"))
 
 
 NEWER = Head(2, False, "newer", 1, "text/plain", 0, b"x", (), ())
@@ -99,7 +107,7 @@ OLDER_VERSION = Version(1, False, "etag", len(PART), "text/plain", 0, None, (REF
 @pytest.mark.parametrize(
     ("now", "raises"),
     [
-        (HEAD, BadBytes),
+        (HEAD, ChecksumMismatch),
         (msgspec.structs.replace(NEWER, older=(OLDER_VERSION,)), ReplacedMeanwhile),
         (NEWER, ReplacedMeanwhile),
         (None, ReplacedMeanwhile),

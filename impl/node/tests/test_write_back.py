@@ -10,8 +10,8 @@ from impl.archive.settings import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
 from impl.node.cache import write_back as archiving
-from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, archivist, run
-from impl.protocol.tiering import on_confirm, on_settle
+from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
+from impl.protocol.tiering import on_confirm, on_finalize
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import accepting
 
@@ -43,7 +43,7 @@ def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: P
     async def story(store: RegisterStore) -> None:
         for full_s in (1.0, 5.0, 20.0):
             here = Here(full_s)
-            ships = archivist(store, here, here)
+            ships = write_back(store, here, here)
             while not here.tried_s or here.tried_s[-1] < full_s:
                 await ships.ship_due()
                 while ships._shipping:  # noqa: ASYNC110 # the story's time is bounded
@@ -62,7 +62,7 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
 
     async def story(store: RegisterStore) -> None:
         here = Here(0.0)
-        ships, oldest_ms = archivist(store, here, here), [0]
+        ships, oldest_ms = write_back(store, here, here), [0]
 
         async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
             """With each page, two writes have been shipped and two have come."""
@@ -83,7 +83,7 @@ def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_the
     async def story(store: RegisterStore) -> None:
         store.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
         here = Here(0.0)
-        ships = archivist(store, here, here)
+        ships = write_back(store, here, here)
         await ships.ship_due()
         await asyncio.gather(*ships._shipping.values())
         assert here.tried_s
@@ -91,7 +91,7 @@ def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_the
     run(tmp_path, story)
 
 
-LIFE_S = ArchiveSettings().request_life_s
+LIFETIME_S = ArchiveSettings().request_lifetime_s
 
 
 class Settles(Others):
@@ -103,23 +103,25 @@ class Settles(Others):
         self.looked_at: list[str] = []
         self._store = store
 
-    async def settle(self, path: str, archived: int, waited_s: float) -> bool:
+    async def finalize(self, path: str, archived: int, waited_s: float) -> bool:
         self.looked_at.append(path)
         if path in self.errors:
             raise self.errors[path]
-        settle = partial(on_settle, path=path, generation=archived, waited_s=waited_s, request_life_s=LIFE_S, cause="")
-        return (await self._store.apply(path, SLOT, settle)).taken
+        finalize = partial(
+            on_finalize, path=path, generation=archived, waited_s=waited_s, request_lifetime_s=LIFETIME_S, cause=""
+        )
+        return (await self._store.apply(path, SLOT, finalize)).taken
 
 
 async def archive(store: RegisterStore, *paths: str) -> None:
     """Write a second generation of each path, and record that the archive holds it."""
     for path in paths:
         await store.apply(path, SLOT, accepting(path, 2))
-        await store.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="told", cause=""))
+        await store.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="learned", cause=""))
 
 
-async def unsettled(store: RegisterStore) -> list[str]:
-    return [path for path, _ in await store.unsettled("", 100)]
+async def unfinalized(store: RegisterStore) -> list[str]:
+    return [path for path, _ in await store.unfinalized("", 100)]
 
 
 @pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
@@ -127,15 +129,15 @@ def test_a_path_that_cannot_be_settled_keeps_no_other_from_it(tmp_path: Path, er
     async def story(store: RegisterStore) -> None:
         await archive(store, "a", "b", "c")
         here = Settles(store, {"a": error})
-        settles = archivist(store, here, here)
-        await settles.settle_due()
+        settles = write_back(store, here, here)
+        await settles.finalize_due()
         assert not here.looked_at, "an older request may still arrive"
-        here.now_s += LIFE_S
-        await settles.settle_due()
-        assert await unsettled(store) == ["a"]
+        here.now_s += LIFETIME_S
+        await settles.finalize_due()
+        assert await unfinalized(store) == ["a"]
         here.errors.clear()
-        await settles.settle_due()
-        assert await unsettled(store) == []
+        await settles.finalize_due()
+        assert await unfinalized(store) == []
 
     run(tmp_path, story)
 
@@ -145,11 +147,11 @@ def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path
     async def story(store: RegisterStore) -> None:
         await archive(store, "a", "b", "c")
         here = Settles(store, {"a": error})
-        settles = archivist(store, here, here)
-        await settles.settle_due()
-        here.now_s += LIFE_S
+        settles = write_back(store, here, here)
+        await settles.finalize_due()
+        here.now_s += LIFETIME_S
         with pytest.raises(type(error)):
-            await settles.settle_due()
+            await settles.finalize_due()
         assert here.looked_at == ["a"]
 
     run(tmp_path, story)
@@ -158,16 +160,16 @@ def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path
 def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(archiving, "SETTLING_MAX", 2)
+    monkeypatch.setattr(archiving, "FINALIZING_MAX", 2)
 
     async def story(store: RegisterStore) -> None:
         await archive(store, *"abcde")
         here = Settles(store, {})
-        settles = archivist(store, here, here)
-        while await unsettled(store):
-            await settles.settle_due()
+        settles = write_back(store, here, here)
+        while await unfinalized(store):
+            await settles.finalize_due()
             assert len(settles._confirmed_since) <= 2
-            here.now_s += LIFE_S
+            here.now_s += LIFETIME_S
         assert here.looked_at == [*"abcde"]
 
     run(tmp_path, story)

@@ -1,8 +1,8 @@
 """Coordinators and acceptors of one register in a single thread, over a network that the test controls.
 
-A coordinator works like `impl/node/coordinator/coordinator.py`, but without tasks and time: it decides with the same pure
-functions, sends, and continues when an answer arrives. Each message has a fate; messages that are not delivered at once
-are returned as in flight.
+A coordinator works like `impl/node/coordinator/coordinator.py`, but without tasks and time: it decides with the same
+pure functions, sends, and continues when an answer arrives. Each message has a fate; messages that are not delivered at
+once are returned as in flight.
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from typing import Final, Literal, get_args
 import msgspec
 
 from impl.errors import PeerError
-from impl.model import VIRGIN, Ballot, Head, Register, ReplicaSet
+from impl.model import UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
@@ -72,7 +72,7 @@ class Cluster:
     def __init__(self, group: ReplicaSet, coordinators: tuple[str, ...], decided: Decided) -> None:
         self.group = group
         self.decided = decided
-        self.registers: dict[str, Register] = dict.fromkeys(group.nodes, VIRGIN)
+        self.registers: dict[str, Register] = dict.fromkeys(group.nodes, UNPROMISED)
         self.coordinators = {node: Coordinating() for node in coordinators}
         self._fates: Iterator[Fate] = iter(())
         self._in_flight: list[Message] = []
@@ -129,7 +129,7 @@ class Cluster:
         mine = self.coordinators[node]
         operation = mine.operation
         assert operation is not None
-        own = self.registers.get(node, VIRGIN)
+        own = self.registers.get(node, UNPROMISED)
         lease, mine.lease = mine.lease, None
         if lease is not None and still_holds(lease, own):
             self._propose(node, lease.ballot, dict(lease.states))

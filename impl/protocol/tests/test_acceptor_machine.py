@@ -8,8 +8,8 @@ import msgspec
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Head, Register, ReplicaSet
-from impl.protocol.acceptor import Step, is_virgin, known, on_accept, on_adopt, on_claim, on_prepare, on_read
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
+from impl.protocol.acceptor import Step, is_unpromised, known, on_accept, on_adopt, on_claim, on_prepare, on_read
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Prepare, Read, State
 from impl.protocol.tests.refuting import walk
@@ -40,8 +40,8 @@ class AcceptorMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.disk = msgspec.msgpack.encode(VIRGIN)
-        self.register = VIRGIN
+        self.disk = msgspec.msgpack.encode(UNPROMISED)
+        self.register = UNPROMISED
         # the model
         self.promised = self.accepted = NO_BALLOT
         self.head: Head | None = None
@@ -82,7 +82,7 @@ class AcceptorMachine(RuleBasedStateMachine):
         following = self.following(CLAIMED, up)
         step = on_claim(self.register, PATH, CLAIMED, following, change, result, GROUP)
         may = self.promised == NO_BALLOT
-        assert step.taken == may == is_virgin(self.register), "claimed once, and before anything else"
+        assert step.taken == may == is_unpromised(self.register), "claimed once, and before anything else"
         if may:
             self.proposed[CLAIMED] = Accept(PATH, CLAIMED, result.head, following)
             self.model_accept(self.proposed[CLAIMED])

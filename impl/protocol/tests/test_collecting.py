@@ -2,8 +2,8 @@
 
 import pytest
 
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Head, Register, ReplicaSet, present, vacant
-from impl.protocol.acceptor import is_virgin, on_accept, on_prepare
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, present, vacant
+from impl.protocol.acceptor import is_unpromised, on_accept, on_prepare
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.proposer import highest_accepted, window_has_passed
@@ -47,12 +47,12 @@ def test_the_reports_of_all_replicas_decide_whether_a_tombstone_may_be_forgotten
 def test_only_what_nothing_is_left_of_is_forgotten() -> None:
     assert is_forgettable(DELETED, False) and is_forgettable(Register(OLD, OLD, None), False)
     assert not is_forgettable(Register(OLD, OLD, OBJECT), False)
-    assert not is_forgettable(VIRGIN, False)
+    assert not is_forgettable(UNPROMISED, False)
     assert not on_collect(Register(NEW, NEW, OBJECT), "p", "r", TOMB, {}, False).taken, "it was written meanwhile"
 
 
 @pytest.mark.parametrize(
-    ("archived", "is_settled", "is_tiered", "may"),
+    ("archived", "is_finalized", "is_tiered", "may"),
     [
         (0, False, False, True),
         (0, False, True, False),  # the archive may have the deleted object, and no other node would delete it there
@@ -65,13 +65,13 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
     ],
 )
 def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
-    archived: int, is_settled: bool, is_tiered: bool, may: bool
+    archived: int, is_finalized: bool, is_tiered: bool, may: bool
 ) -> None:
-    register = Register(TOMB, TOMB, TOMBSTONE, archived, is_settled)
+    register = Register(TOMB, TOMB, TOMBSTONE, archived, is_finalized)
     assert is_forgettable(register, is_tiered) == may
     step = on_collect(register, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT), is_tiered)
     assert step.taken == may
-    assert not may or (step.register.archived, step.register.is_settled) == (0, False)
+    assert not may or (step.register.archived, step.register.is_finalized) == (0, False)
 
 
 @pytest.mark.parametrize("archived", [0, 1, 7])
@@ -82,16 +82,16 @@ def test_what_found_nothing_needs_no_archive_to_be_forgotten(floor: int, archive
 
 def test_what_is_forgotten_has_no_record_again() -> None:
     """Such a record would never be removed, and the archive would be checked for it for ever."""
-    assert not on_confirm(collected(), "p", 2, "told", "e1", True).taken
-    assert not on_confirm(collected(), "p", 2, "look", "e1").taken
-    assert on_confirm(VIRGIN, "p", 2, "told", "e1").taken, "here the head is yet to come"
+    assert not on_confirm(collected(), "p", 2, "learned", "e1", True).taken
+    assert not on_confirm(collected(), "p", 2, "probe", "e1").taken
+    assert on_confirm(UNPROMISED, "p", 2, "learned", "e1").taken, "here the head is yet to come"
 
 
 def test_a_promise_is_kept_when_what_was_accepted_is_forgotten() -> None:
     register = collected()
     assert not on_accept(register, Accept("p", OLD, OBJECT, NO_BALLOT)).taken
     assert not on_prepare(register, Prepare("p", TOMB)).taken
-    assert not is_virgin(register)
+    assert not is_unpromised(register)
 
 
 def test_generations_go_on_where_they_were_forgotten() -> None:
@@ -115,6 +115,6 @@ def test_a_refusal_by_a_replica_that_has_forgotten_proves_nothing() -> None:
 
 def test_a_tombstone_does_not_come_back_to_a_replica_that_has_forgotten_it() -> None:
     assert needs_no_tombstone(collected(), HAS_IT)
-    assert not needs_no_tombstone(VIRGIN, HAS_IT)
+    assert not needs_no_tombstone(UNPROMISED, HAS_IT)
     assert not needs_no_tombstone(collected(), State(NEW, NEW, OBJECT))
     assert not needs_no_tombstone(Register(NEW, NO_BALLOT, None), State(OLD, OLD, OBJECT))

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Register, ReplicaSet, joint
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet, joint
 from impl.protocol.membership import Member, Membership, advanced, agreed_on, finished, founded, goal, on_copy, wanting
 from impl.protocol.messages import State
 from impl.protocol.placement import Site, place
@@ -93,5 +93,5 @@ def test_a_copy_breaks_no_promise_but_that_of_a_floor(own: tuple[int, int], is_f
     agreed = agreed_on(2, "read", ReplicaSet(tuple("abc"), 2), states, "a")
     assert agreed is not None
     register = Register(ballot(own[0]), ballot(own[1]))
-    step = on_copy(register, register if is_floor else VIRGIN, "path", agreed)
+    step = on_copy(register, register if is_floor else UNPROMISED, "path", agreed)
     assert step.register == (Register(ballot(max(8, own[0])), ballot(5)) if is_taken else register)

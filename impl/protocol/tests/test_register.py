@@ -10,7 +10,7 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Head, Register, ReplicaSet
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import Change, Condition, apply
 from impl.protocol.messages import Accept, Prepare, State
@@ -42,7 +42,7 @@ class Cluster:
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
-        self.registers: dict[str, Register] = {node: VIRGIN for node in NODES}
+        self.registers: dict[str, Register] = {node: UNPROMISED for node in NODES}
         self.rounds = 0
         self.coordinating = {node: Coordinating() for node in NODES}
         self.prepares: list[Prepare] = []

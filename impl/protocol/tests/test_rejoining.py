@@ -66,7 +66,7 @@ def test_a_replica_takes_over_the_highest_head_that_others_have_and_promises_as_
     states: dict[str, State], write_quorum: int
 ) -> None:
     group = ReplicaSet(NODES, write_quorum)
-    step = on_rejoin(Register(archived=3, is_settled=True), "p", MINE, states, group)
+    step = on_rejoin(Register(archived=3, is_finalized=True), "p", MINE, states, group)
     assert step.taken and step.register.promised == MINE
     found = max(state.accepted for state in states.values())
     is_chosen = sum(state.accepted == found for state in states.values()) >= write_quorum

@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Register, ReplicaSet
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept, Failure, Refusal, Reply
 from impl.protocol.proposer import Tally
@@ -30,7 +30,7 @@ def test_a_refusal_by_a_replica_that_had_promised_higher_leaves_nothing_in_doubt
 
 
 def test_a_refusal_of_the_second_copy_does_not_mean_that_the_first_was_refused() -> None:
-    first = on_accept(VIRGIN, REQUEST)
+    first = on_accept(UNPROMISED, REQUEST)
     assert first.taken
     assert not certain(refused(first.register))
     overtaken = on_accept(first.register, Accept("p", HIGHER, None, NO_BALLOT))

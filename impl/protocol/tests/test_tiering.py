@@ -12,8 +12,8 @@ from impl.protocol.tiering import (
     holds,
     may_evict,
     on_confirm,
-    on_doubt,
-    on_settle,
+    on_finalize,
+    on_invalidate,
     way_of,
     write_of,
 )
@@ -31,7 +31,7 @@ seen_ones = st.just(NOTHING) | st.builds(
     Seen, st.just(True), st.integers(0, 5), st.sampled_from(("A", "B")), st.just(""), st.sampled_from(("a", "b"))
 )
 registers = st.builds(
-    lambda head, archived, is_settled: Register(Ballot(1, "n1"), Ballot(1, "n1"), head, archived, is_settled),
+    lambda head, archived, is_finalized: Register(Ballot(1, "n1"), Ballot(1, "n1"), head, archived, is_finalized),
     heads,
     st.integers(0, 5),
     st.booleans(),
@@ -68,23 +68,23 @@ def test_the_same_bytes_in_the_same_generation_are_ours_only_if_the_same_write_m
 
 
 @given(registers, generations, st.booleans())
-def test_what_is_on_record_only_grows_until_it_is_doubted(register: Register, generation: int, settled: bool) -> None:
-    step = on_confirm(register, "p", generation, "told", "", settled)
+def test_what_is_on_record_only_grows_until_it_is_doubted(register: Register, generation: int, finalized: bool) -> None:
+    step = on_confirm(register, "p", generation, "learned", "", finalized)
     after = step.register
-    assert (after.archived, after.is_settled) >= (register.archived, register.is_settled)
+    assert (after.archived, after.is_finalized) >= (register.archived, register.is_finalized)
     assert (after.promised, after.accepted, after.head) == (register.promised, register.accepted, register.head)
     assert step.taken == (after != register) == (step.event is not None)
     if step.taken:
-        assert after.is_settled == (settled or generation == 1)
-    doubted = on_doubt(after, "p", after.archived, "")
-    assert (doubted.register.archived, doubted.register.is_settled) == (0, False)
+        assert after.is_finalized == (finalized or generation == 1)
+    doubted = on_invalidate(after, "p", after.archived, "")
+    assert (doubted.register.archived, doubted.register.is_finalized) == (0, False)
     assert on_confirm(doubted.register, "p", generation, "ship", "").taken
 
 
 @given(registers, generations)
 def test_only_what_is_on_record_is_settled(register: Register, generation: int) -> None:
-    step = on_settle(register, "p", generation, 1.0, 1.0, "")
-    assert step.taken == (register.archived == generation and not register.is_settled)
+    step = on_finalize(register, "p", generation, 1.0, 1.0, "")
+    assert step.taken == (register.archived == generation and not register.is_finalized)
     assert step.register.archived == register.archived
 
 
@@ -93,7 +93,7 @@ def test_only_the_settled_null_version_is_evicted(register: Register) -> None:
     head = register.head
     assert head is not None
     if may_evict(register):
-        assert register.archived >= head.generation and register.is_settled and head.version == 0
+        assert register.archived >= head.generation and register.is_finalized and head.version == 0
     written = msgspec.structs.replace(register, head=msgspec.structs.replace(head, generation=register.archived + 1))
     assert not may_evict(written), "a newer head is not in the archive yet"
 

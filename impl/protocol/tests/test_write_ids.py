@@ -10,7 +10,7 @@ from impl.protocol.change import Change, apply
 from impl.protocol.write_ids import FINGERPRINT_BYTES, FINGERPRINTS_MIN, Attempt, check_attempt
 
 WRITES = 4 * FINGERPRINTS_MIN
-TOMBSTONE_LIFE_S = 60
+TOMBSTONE_LIFETIME_S = 60
 
 
 @cache
@@ -24,7 +24,7 @@ def heads() -> list[Head | None]:
 
 def outcome(attempt: Attempt, found: Head | None, now_ms: int) -> str:
     try:
-        check_attempt(attempt, found, now_ms, TOMBSTONE_LIFE_S)
+        check_attempt(attempt, found, now_ms, TOMBSTONE_LIFETIME_S)
     except OutcomeUnknown:
         return "unknown"
     return apply(Change("put", attempt.write_id), found).outcome

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.http.exchange import error_answer, json_answer
+from impl.api.http.exchange import error_response, json_response
 from impl.api.s3.wire.text import xml_text
 from impl.errors import NeverWritten
 from impl.host.printable import printable, printable_json
@@ -55,10 +55,10 @@ def test_an_error_is_shown_escaped_at_the_terminal_and_to_clients(capsys: pytest
     complain(HOSTILE)
     first, second, _ = capsys.readouterr().err.split("\n")
     assert first.isprintable() and (first[:11], second) == ("amberio: a\\", "amberio: g")
-    answered = error_answer(NeverWritten(f"there is no {HOSTILE}"), "1")
+    answered = error_response(NeverWritten(f"there is no {HOSTILE}"), "1")
     assert isinstance(answered.body, bytes)
     assert msgspec.json.decode(answered.body)["error"]["message"].isprintable()
-    listed = json_answer(200, [HOSTILE, "größe"]).body
+    listed = json_response(200, [HOSTILE, "größe"]).body
     assert isinstance(listed, bytes)
     assert listed.decode().replace("\x7f", "").isprintable() and msgspec.json.decode(listed) == [HOSTILE, "größe"]
     assert xml_text(HOSTILE).replace("\n", "").isprintable()

@@ -1,4 +1,7 @@
-"""A stopped node's disks as one ZIP file, and back (docs/operate/backup.md). ZIP has a checksum of each file, and an index."""
+"""A stopped node's disks as one ZIP file, and back. ZIP has a checksum of each file, and an index.
+
+See docs/operate/backup.md.
+"""
 
 import os
 import shutil

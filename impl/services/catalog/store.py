@@ -32,7 +32,7 @@ KEY_LIFETIME_MS: Final = 30 * 60_000
 VALUE_BYTES_MAX: Final = 1024 * 1024
 DECODED_FACTOR: Final = 12
 """How many times its size a register takes in memory, if it is full of short strings."""
-PATIENCE_S: Final = 0.25
+TIMEOUT_S: Final = 0.25
 """How long a writer waits for a transaction before it aborts it, for each register of that transaction."""
 PAUSE_S: Final = 0.02
 _PENDING, _COMMITTED = "pending", "committed"
@@ -237,7 +237,7 @@ class Store(Generic[V]):
 
     async def _await_decision(self, path: str, record: Head) -> None:
         """Give a pending transaction its time, and then abort it (spec: Abort)."""
-        deadline_s = self._clock.monotonic_s() + PATIENCE_S * len(await self._paths_of(path, record))
+        deadline_s = self._clock.monotonic_s() + TIMEOUT_S * len(await self._paths_of(path, record))
         while self._clock.monotonic_s() < deadline_s:
             await self._clock.sleep(PAUSE_S)
             if (now := await self._live(path)) is None or now.etag != _PENDING:

@@ -1,1 +1,4 @@
-"""Encrypts and decrypts the bodies of objects, for every API (docs/operate/encryption.md). Nodes only ever see ciphertext."""
+"""Encrypts and decrypts the bodies of objects, for every API. Nodes only ever see ciphertext.
+
+See docs/operate/encryption.md.
+"""

@@ -82,7 +82,7 @@ class Rotation(Collector):
     ) -> None:
         self._outboxes = outboxes or Outboxes(node)
         self.keys = keys
-        self.task = BackgroundTask("master keys", self.look, self._rest, rests_first=False)
+        self.task = BackgroundTask("master keys", self.look, self._rest, waits_first=False)
         self.resealed = 0
         self._node = node
         self._clock = clock

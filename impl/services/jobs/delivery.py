@@ -30,7 +30,7 @@ class Reply(NamedTuple):
     body: bytes
 
 
-class Courier(Protocol):
+class DeliveryClient(Protocol):
     """Both methods take a bounded time. After TargetUnavailable, what was sent may have arrived, or still may."""
 
     async def notify(self, target: Target, message: bytes) -> None:

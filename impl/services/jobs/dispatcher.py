@@ -21,7 +21,7 @@ from impl.api.walking import is_ours
 from impl.background import BackgroundTask
 from impl.environment import Clock
 from impl.errors import AmberioError, TargetUnavailable
-from impl.services.jobs.delivery import Courier
+from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.messages import message
 from impl.services.jobs.replicator import Replicator
 from impl.services.outbox import pending
@@ -56,13 +56,15 @@ class _Lane:
 class Dispatcher:
     """Delivers what falls to one node."""
 
-    def __init__(self, buckets: Buckets, replicator: Replicator, courier: Courier, clock: Clock, region: str) -> None:
+    def __init__(
+        self, buckets: Buckets, replicator: Replicator, delivery_client: DeliveryClient, clock: Clock, region: str
+    ) -> None:
         self._buckets = buckets
         self._writers = buckets.writers
         self._node = buckets.writers.node
         self._outboxes = buckets.writers.outboxes
         self._replicator = replicator
-        self._courier = courier
+        self._delivery_client = delivery_client
         self._clock = clock
         self._region = region
         self._targets = {target.name: target for target in self._writers.settings.targets}
@@ -74,9 +76,9 @@ class Dispatcher:
     def tasks(self) -> Iterator[BackgroundTask]:
         """Its tasks; none without targets."""
         if self._targets:
-            yield BackgroundTask("outboxes", self._scan, self._rest, rests_first=True)
+            yield BackgroundTask("outboxes", self._scan, self._rest, waits_first=True)
             for name, lane in self._lanes.items():
-                yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.rest, rests_first=True)
+                yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.rest, waits_first=True)
 
     def collect(self) -> Iterator[Metric]:
         """Its metrics, for Prometheus."""
@@ -155,7 +157,7 @@ class Dispatcher:
             raise TargetUnavailable(f"s3.rules.targets has no {delivery.target} for the account {entry.owner!r}")
         if destination is not None:
             return "delivered" if await self._replicator.replicate(target, destination, path, entry) else "refused"
-        await self._courier.notify(target, message(path, entry, delivery, self._region))
+        await self._delivery_client.notify(target, message(path, entry, delivery, self._region))
         return "delivered"
 
     async def _is_wanted(self, path: str, entry: Entry, delivery: Delivery) -> bool:

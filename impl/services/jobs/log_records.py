@@ -8,7 +8,7 @@ from urllib.parse import quote, unquote_plus
 
 from impl.access.arns import canonical_user_id
 from impl.access.bucket import Bucket
-from impl.api.http.exchange import Answer, Request
+from impl.api.http.exchange import Request, Response
 from impl.api.s3.operations import ROWS
 
 FIELD_CHARS_MAX: Final = 4096
@@ -32,7 +32,7 @@ class Served(NamedTuple):
     """A request, its answer, and the time until that began."""
 
     request: Request
-    answer: Answer
+    answer: Response
     took_ms: int
 
 
@@ -73,7 +73,7 @@ def _operation(request: Request) -> str:
     return "REST." + _OPERATIONS.get(request.operation or "", f"{request.method}.UNKNOWN").replace("-", "_")
 
 
-def _object_bytes(request: Request, answer: Answer) -> str | None:
+def _object_bytes(request: Request, answer: Response) -> str | None:
     if request.operation in ("s3_put_object", "s3_upload_part"):
         return request.header(b"x-amz-decoded-content-length") or request.header(b"content-length")
     if request.operation in ("s3_get_object", "s3_head_object") and answer.status < 300:

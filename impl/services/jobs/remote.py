@@ -17,7 +17,7 @@ from impl.api.s3.wire.text import xml_text
 from impl.config.rules import Target
 from impl.errors import AmberioError, TargetUnavailable
 from impl.services.encryption.streams import Content
-from impl.services.jobs.delivery import Body, Courier, Reply
+from impl.services.jobs.delivery import Body, DeliveryClient, Reply
 from impl.services.rules.replication import LATEST_HEADER, Stamp
 
 PART_BYTES: Final = 1024**3
@@ -48,7 +48,7 @@ class Outdated(AmberioError):
 class RemoteObject:
     """The object at `url`; every request has the headers `common`. Raises Refused, Outdated, TargetUnavailable."""
 
-    courier: Courier
+    delivery_client: DeliveryClient
     target: Target
     url: str
     common: Mapping[str, str]
@@ -90,7 +90,9 @@ class RemoteObject:
             raise
 
     async def _send(self, method: str, query: str, headers: Mapping[str, str], body: Body = _EMPTY) -> Reply:
-        reply = await self.courier.request(self.target, method, self.url + query, {**self.common, **headers}, body)
+        reply = await self.delivery_client.request(
+            self.target, method, self.url + query, {**self.common, **headers}, body
+        )
         code, message = _text(reply, "Code"), _text(reply, "Message")
         if reply.status < 300 and not code:  # CompleteMultipartUpload may fail after its 200
             return reply

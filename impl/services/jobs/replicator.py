@@ -18,7 +18,7 @@ from impl.protocol.change import Condition
 from impl.protocol.retention import Lock, lock_of
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import Encryption
-from impl.services.jobs.delivery import Courier
+from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.remote import Outdated, Refused, RemoteObject
 from impl.services.outbox.entries import Entry
 from impl.services.outbox.registers import Outboxes
@@ -36,11 +36,13 @@ log = structlog.get_logger(__name__)
 class Replicator:
     """Replicates changes. `sent_bytes` counts the bodies that have arrived, by target."""
 
-    def __init__(self, node: ObjectNode, outboxes: Outboxes, encryption: Encryption, courier: Courier) -> None:
+    def __init__(
+        self, node: ObjectNode, outboxes: Outboxes, encryption: Encryption, delivery_client: DeliveryClient
+    ) -> None:
         self._node = node
         self._outboxes = outboxes
         self._encryption = encryption
-        self._courier = courier
+        self._delivery_client = delivery_client
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
     async def replicate(self, target: Target, destination: Destination, path: str, entry: Entry) -> bool:
@@ -96,7 +98,7 @@ class Replicator:
         common = {STAMP_HEADER: str(stamp)}
         if destination.account:
             common["x-amz-expected-bucket-owner"] = destination.account
-        return RemoteObject(self._courier, target, f"/{destination.name}/{quote(key)}", common)
+        return RemoteObject(self._delivery_client, target, f"/{destination.name}/{quote(key)}", common)
 
     async def _must_follow(self, latest: Stamp, path: str, entry: Entry) -> bool:
         """Must a change be sent again, to follow the `latest` one that the destination has reported?
@@ -154,7 +156,7 @@ class Replicator:
             headers[STORAGE_CLASS] = destination.storage_class
         if (envelope := envelope_of(version.attributes)) is not None:
             mode, key = envelope.method.mode, destination.encryption_configuration
-            headers.update(sse.answer_headers(Method(mode, key.key_id if key and mode == "aws:kms" else ""), {}))
+            headers.update(sse.response_headers(Method(mode, key.key_id if key and mode == "aws:kms" else ""), {}))
         return headers
 
     def _lock(self, version: Head) -> Lock:

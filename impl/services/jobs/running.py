@@ -32,8 +32,8 @@ class Jobs(Collector):
         async def rest() -> None:
             await clock.sleep(every_s if passes.looks else min(every_s, FIRST_PASS_S))
 
-        passes: BackgroundTask = BackgroundTask("lifecycle", lifecycle.look, rest, rests_first=True)
-        flushes = BackgroundTask("access logs", logs.flush, logs.rest, rests_first=True)
+        passes: BackgroundTask = BackgroundTask("lifecycle", lifecycle.look, rest, waits_first=True)
+        flushes = BackgroundTask("access logs", logs.flush, logs.rest, waits_first=True)
         self.tasks = (passes, flushes, *dispatcher.tasks())
 
     async def close(self) -> None:

@@ -1,1 +1,4 @@
-"""SelectObjectContent (docs/operate/select.md). A node imports only `queries` and `request`; the rest runs in a worker."""
+"""SelectObjectContent. A node imports only `queries` and `request`; the rest runs in a worker.
+
+See docs/operate/select.md.
+"""

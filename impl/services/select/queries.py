@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from typing import Final
 from zlib import crc32
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import documents
 from impl.api.s3.call import Call
 from impl.api.s3.object.objects import Objects
@@ -34,7 +34,7 @@ class Queries:
         self._node = node
         self._objects = objects
 
-    async def select(self, call: Call) -> Answer:
+    async def select(self, call: Call) -> Response:
         """The answer begins when the query has ended, so every error has its own status."""
         head = await self._objects.head(call)  # first: its ACL may deny the request
         request = await documents.read_as(call, SelectObjectContentRequest)
@@ -49,7 +49,7 @@ class Queries:
         except JobLimitExceeded as error:
             raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
         events = b"".join(_events(request, ending, records))
-        return Answer(200, (("Content-Type", "application/octet-stream"),), events, len(events))
+        return Response(200, (("Content-Type", "application/octet-stream"),), events, len(events))
 
 
 def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes) -> Iterator[bytes]:

@@ -11,7 +11,7 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 
 from impl.environment import Clock
-from impl.errors import BadBytes, NeverWritten, Overloaded
+from impl.errors import ChecksumMismatch, NeverWritten, Overloaded
 from impl.model import CONTROL_START
 from impl.services.volumes.log.objects import Backing, Home, Objects, Ref
 from impl.services.volumes.log.store import Found
@@ -124,7 +124,7 @@ class Catalog:
                 edited = Volumes(volumes)
                 try:
                     result = await edit(edited)
-                except BadBytes:
+                except ChecksumMismatch:
                     if (await self._read())[0] == revision:
                         raise
                     continue

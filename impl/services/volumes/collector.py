@@ -40,7 +40,7 @@ class Collector:
         self.collected_bytes = 0
 
     async def collect(self) -> Collected:
-        """Judge everything once. Raises BadBytes if a map cannot be read: what lies below it is unknown."""
+        """Judge everything once. Raises ChecksumMismatch if a map cannot be read: what lies below it is unknown."""
         collected = Collected()
         async for paths in self._candidates():
             garbage = await self._garbage(paths)

@@ -1,4 +1,4 @@
-"""An open volume or snapshot: what NBD, iSCSI and NVMe serve. Spec: Begin, Look and Answer of Volume.tla.
+"""An open volume or snapshot: what NBD, iSCSI and NVMe serve. Spec: Begin, BeginRead and Respond of Volume.tla.
 
 Reads return only what is in the journal: a read of unflushed sectors flushes them first. So whatever was read survives
 a crash. Hosts cache what they have just written, which makes such reads rare.
@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from impl.errors import AmberioError, BadBytes, InvalidArgument, RangeNotSatisfiable, VolumeDenied, VolumeLost
+from impl.errors import AmberioError, ChecksumMismatch, InvalidArgument, RangeNotSatisfiable, VolumeDenied, VolumeLost
 from impl.services.volumes.catalog import Catalog, Qos, Snapshot, Volume
 from impl.services.volumes.log.journal import Journal
 from impl.services.volumes.log.objects import MIB, Ref
@@ -110,7 +110,7 @@ class Disk:
         async with self._request("read", (start, end), end - start):
             self._read_ahead(start, end)
             seq, content = await self._look(self._tree.read, start, end)
-        self._trace_answer(request, seq, start, content)
+        self._trace_response(request, seq, start, content)
         return content
 
     async def write(self, start: int, content: bytes, is_durable: bool = False) -> None:
@@ -135,7 +135,7 @@ class Disk:
             request = self._trace_begin(0, self.size_bytes)
             async with self._request("flush", (0, 0)):
                 await self._writer.flush()
-            self._trace_answer(request, self._journal.seq)
+            self._trace_response(request, self._journal.seq)
 
     async def allocated(self, start: int, end: int) -> list[Range]:
         """The parts of a range that take space; the rest is zeros."""
@@ -194,7 +194,7 @@ class Disk:
             seq, base = journal.seq, journal.base
             try:
                 return seq, await at(journal.root, start, end, journal.tail.within(start, end))
-            except BadBytes:
+            except ChecksumMismatch:
                 await self.refresh()
                 await self._settle(start, end)
                 if journal.base == base:  # otherwise, a newer checkpoint may have made the object garbage
@@ -226,12 +226,12 @@ class Disk:
             return ""
         request = self.catalog.backing.new_id()
         if self._writer is None:
-            trace.emit("Look", request=request)
+            trace.emit("BeginRead", request=request)
         else:
             trace.emit("Begin", request=request, epoch=self._writer.epoch, values=trace.values(start, end))
         return request
 
-    def _trace_answer(self, request: str, seq: int, start: int = 0, content: bytes = b"") -> None:
+    def _trace_response(self, request: str, seq: int, start: int = 0, content: bytes = b"") -> None:
         if request:
             values = self._journal.trace.values(start, start + len(content), content)
-            self._journal.trace.emit("Answer", request=request, number=seq, values=values)
+            self._journal.trace.emit("Respond", request=request, number=seq, values=values)

@@ -49,7 +49,7 @@ class _Attachment:
     is_claimed: bool = False
     clients: int = 0
     kept_until_s: float = 0.0
-    upkeep: asyncio.Task[None] | None = None
+    maintenance: asyncio.Task[None] | None = None
     changed: tuple[int, float] = (0, 0.0)
     """The writer's `changed_bytes`, and since when they have stayed the same."""
     compacted_bytes: int = 0
@@ -145,10 +145,10 @@ class Gateway:
         for attachment in list(self._attachments.values()):
             if attachment.writer is not None:
                 attachment.writer.begin_flush()
-            if attachment.upkeep is not None and not attachment.upkeep.done():
+            if attachment.maintenance is not None and not attachment.maintenance.done():
                 continue
             if attachment.clients or attachment.is_claimed:
-                attachment.upkeep = asyncio.create_task(self._look_after(attachment))
+                attachment.maintenance = asyncio.create_task(self._look_after(attachment))
             else:
                 del self._attachments[attachment.name]
 
@@ -157,8 +157,8 @@ class Gateway:
         attachments = list(self._attachments.values())
         for attachment in attachments:
             attachment.kept_until_s = 0.0
-            if attachment.upkeep is not None:
-                attachment.upkeep.cancel()
+            if attachment.maintenance is not None:
+                attachment.maintenance.cancel()
         await asyncio.gather(*map(self._look_after, attachments))
 
     async def _wait(self, name: str, is_busy: Callable[[Volume], bool], wait_s: float) -> None:
@@ -210,7 +210,7 @@ class Gateway:
             elif attachment.writer is not None and not attachment.writer.failure:
                 await self._tidy(attachment, attachment.writer)
         except AmberioError as error:  # the next look tries again
-            log.warning("the upkeep of a volume failed", volume=attachment.name, reason=str(error))
+            log.warning("the maintenance of a volume failed", volume=attachment.name, reason=str(error))
 
     async def _tidy(self, attachment: _Attachment, writer: Writer) -> None:
         now_s, changed_bytes = self._clock.monotonic_s(), writer.changed_bytes

@@ -127,12 +127,12 @@ class Operations:
         return journal.home
 
     async def _capture(self, volume: Volume, name: str) -> Snapshot:
-        """Make a checkpoint beside the writer, which neither waits for it nor knows of it (spec: Look, Answer)."""
+        """Make a checkpoint without involving the writer (spec: BeginRead, Respond)."""
         journal, request = Journal(self._backing, volume.home), self._backing.new_id()
-        journal.trace.emit("Look", request=request)
+        journal.trace.emit("BeginRead", request=request)
         await journal.load()
         root = await journal.tree.fold(journal.root, journal.tail, journal.seq)
-        journal.trace.emit("Answer", request=request, number=journal.seq, values=await _sampled(journal, root))
+        journal.trace.emit("Respond", request=request, number=journal.seq, values=await _sampled(journal, root))
         return Snapshot(name, root, volume.size_bytes, self._catalog.clock.now_ms(), volume.home.journal, journal.seq)
 
 

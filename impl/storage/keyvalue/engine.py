@@ -124,7 +124,7 @@ class KeyValueEngine(KeyValueView):
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
         """Write the records that `check_structure` reads again, from memory."""
-        self.commit(Batch(floors=self._state.floors, lives=self._state.lives))
+        self.commit(Batch(floors=self._state.floors, disk_generations=self._state.disk_generations))
         return []
 
     def close(self) -> None:
@@ -183,8 +183,8 @@ class KeyValueEngine(KeyValueView):
             put(f"{FLOORS}{slot}", floor)
         for path, etag, part, digest in batch.imported:
             put(records.imported_key(path, etag, part), digest)
-        if batch.numbers or (batch.lives, batch.behind, batch.disks) != (None, None, None):
-            put(NODE, Node(dict(state.numbers), dict(state.lives), sorted(state.behind), state.disks))
+        if batch.numbers or (batch.disk_generations, batch.behind, batch.disks) != (None, None, None):
+            put(NODE, Node(dict(state.numbers), dict(state.disk_generations), sorted(state.behind), state.disks))
         return changes
 
     def _digest_after(self, changes: Changes) -> Digest:
@@ -227,7 +227,7 @@ class KeyValueEngine(KeyValueView):
                 hashes, values = hashes ^ records.hash_of(key), values ^ checksums[key]
         if hashes != recorded.keys:
             raise BadRecord("a record is missing, or was added by hand")
-        if values != recorded.values and all(checksums.values()):  # what a rotten one added is unknown
+        if values != recorded.values and all(checksums.values()):  # what a corrupt one added is unknown
             raise BadRecord("a record was replaced by an older one")
         self._contents.events.sort()
         self._state = msgspec.structs.replace(self._state, floors=floors)
@@ -248,7 +248,7 @@ class KeyValueEngine(KeyValueView):
                 records.unpack(key, value, str)
             else:
                 node, _ = records.unpack(key, value, Node)
-                self._state = DiskState(node.numbers, {}, node.lives, frozenset(node.behind), node.disks)
+                self._state = DiskState(node.numbers, {}, node.disk_generations, frozenset(node.behind), node.disks)
         except BadRecord:
             if key.startswith(REGISTERS):
                 self._index.change(key.removeprefix(REGISTERS), LOST)

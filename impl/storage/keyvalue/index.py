@@ -14,15 +14,15 @@ from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
-    """`unshipped` has the time and size of a head that waits for the archive; `unsettled` its generation there."""
+    """`unshipped` has the time and size of a head that waits for the archive; `unfinalized` its generation there."""
 
     slot: int
     accepted: Ballot
     deletion: int = 0
     is_agreed: bool = False
     unshipped: tuple[int, int] | None = None
-    unsettled: int = 0
-    is_set_aside: bool = False
+    unfinalized: int = 0
+    is_quarantined: bool = False
 
 
 LOST: Final = Entry(-1, NO_BALLOT)
@@ -38,8 +38,8 @@ def entry_of(stored: Stored) -> Entry:
         deletion_of(register),
         stored.is_agreed,
         (head.updated_at_ms, head.size_bytes) if head is not None and stored.is_unshipped else None,
-        0 if register.is_settled else register.archived,
-        register.set_aside is not None,
+        0 if register.is_finalized else register.archived,
+        register.quarantined is not None,
     )
 
 
@@ -66,15 +66,15 @@ class Index:
         self.markers = Paths()
         self.tombstones = Paths()
         self.fresh = Paths()
-        self.unsettled = Paths()
-        self.set_aside = Paths()
+        self.unfinalized = Paths()
+        self.quarantined = Paths()
         self.unshipped = SortedList()
         """Times and paths."""
 
     @property
     def waiting(self) -> Waiting:
         size_bytes = sum(entry.unshipped[1] for entry in self.entries.values() if entry.unshipped)
-        return len(self.unshipped), size_bytes, len(self.set_aside.sorted)
+        return len(self.unshipped), size_bytes, len(self.quarantined.sorted)
 
     def change(self, path: str, entry: Entry | None) -> None:
         """Set or remove the entry of a path."""
@@ -100,7 +100,7 @@ class Index:
             (self.markers, entry.deletion == MARKER),
             (self.tombstones, entry.deletion == TOMBSTONE),
             (self.fresh, entry.deletion and not entry.is_agreed),
-            (self.unsettled, entry.unsettled),
-            (self.set_aside, entry.is_set_aside),
+            (self.unfinalized, entry.unfinalized),
+            (self.quarantined, entry.is_quarantined),
         )
         return {paths for paths, belongs in conditions if belongs}

@@ -61,7 +61,7 @@ class Node(msgspec.Struct, frozen=True):
     """`DiskState` without its floors."""
 
     numbers: dict[str, int]
-    lives: dict[str, int]
+    disk_generations: dict[str, int]
     behind: list[int]
     disks: tuple[Disk, ...]
 

@@ -6,8 +6,8 @@ from itertools import islice, takewhile
 
 import msgspec
 
-from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
-from impl.storage.engine import Loaded, RottenRow, RottenRows, Scan, Waiting
+from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.storage.engine import CorruptRow, CorruptRows, Loaded, Scan, Waiting
 from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import Backend
 from impl.storage.keyvalue.index import LOST, Index, Paths
@@ -50,11 +50,11 @@ class KeyValueView:
             rows = [self._load(path, with_body=True) for path in paths if path in self._index.entries]
         return dict(_intact(rows))
 
-    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
         with self._lock:
             return [self._load(path, with_body=with_bodies) for path in islice(self._index.all.after(after), limit)]
 
-    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+    def tombstones(self, after: str, limit: int) -> list[Loaded | CorruptRow]:
         with self._lock:
             return [self._load(path) for path in islice(self._index.tombstones.after(after), limit)]
 
@@ -119,15 +119,15 @@ class KeyValueView:
             rows = [(path, self._index.entries[path]) for _, path in waiting]
         return [Unshipped(at.unshipped[0], path, at.slot, at.unshipped[1]) for path, at in rows if at.unshipped]
 
-    def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
+    def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
         with self._lock:
-            paths = islice(self._index.unsettled.after(after), limit)
-            return [(path, self._index.entries[path].unsettled) for path in paths]
+            paths = islice(self._index.unfinalized.after(after), limit)
+            return [(path, self._index.entries[path].unfinalized) for path in paths]
 
-    def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+    def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         with self._lock:
-            found = _intact(map(self._load, islice(self._index.set_aside.after(after), limit)))
-        return [(path, register.set_aside) for path, register in found if register.set_aside is not None]
+            found = _intact(map(self._load, islice(self._index.quarantined.after(after), limit)))
+        return [(path, register.quarantined) for path, register in found if register.quarantined is not None]
 
     def imported_part(self, path: str, etag: str, part: int) -> str | None:
         return self._imported(records.imported_key(path, etag, part))
@@ -148,12 +148,12 @@ class KeyValueView:
     def close(self) -> None:
         return None
 
-    def _load(self, path: str, *, with_body: bool = False) -> Loaded | RottenRow:
+    def _load(self, path: str, *, with_body: bool = False) -> Loaded | CorruptRow:
         try:
             stored, body = self._contents.get(REGISTERS + path, Stored)
         except BadRecord:
             entry = self._index.entries[path]
-            return RottenRow(path, True, entry.accepted, entry.unshipped and entry.unshipped[1], entry.is_set_aside)
+            return CorruptRow(path, True, entry.accepted, entry.unshipped and entry.unshipped[1], entry.is_quarantined)
         register = stored.register
         if with_body and stored.has_body and register.head is not None:
             register = msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, body=body))
@@ -182,7 +182,7 @@ class KeyValueView:
 
     def _rows(self, paths: Paths, scan: Scan) -> Rows:
         found: list[tuple[str, Register]] = []
-        rotten: list[RottenRow] = []
+        corrupt: list[CorruptRow] = []
         size_bytes = 0
         is_full = False
         for row in map(self._load, paths.after(scan.after, scan.prefix)):
@@ -190,11 +190,11 @@ class KeyValueView:
                 found.append((row.path, row.register if scan.with_older else without_older(row.register)))
                 size_bytes += row.size_bytes
             elif not scan.may_skip:
-                rotten.append(row)
-            if is_full := size_bytes >= scan.bytes_max or len(found) + len(rotten) >= scan.limit:
+                corrupt.append(row)
+            if is_full := size_bytes >= scan.bytes_max or len(found) + len(corrupt) >= scan.limit:
                 break
-        if rotten:
-            raise RottenRows(rotten)
+        if corrupt:
+            raise CorruptRows(corrupt)
         return Rows(found, is_full)
 
     def _ballots(self, paths: Iterable[str]) -> list[tuple[str, Ballot]]:
@@ -202,9 +202,9 @@ class KeyValueView:
         return [(path, entries[path].accepted) for path in paths]
 
 
-def _intact(rows: Iterable[Loaded | RottenRow]) -> list[tuple[str, Register]]:
-    """Paths and registers; raises RottenRows with all that have rotted."""
+def _intact(rows: Iterable[Loaded | CorruptRow]) -> list[tuple[str, Register]]:
+    """Paths and registers; raises CorruptRows with all that have rotted."""
     rows = list(rows)
-    if rotten := [row for row in rows if isinstance(row, RottenRow)]:
-        raise RottenRows(rotten)
+    if corrupt := [row for row in rows if isinstance(row, CorruptRow)]:
+        raise CorruptRows(corrupt)
     return [(row.path, row.register) for row in rows if isinstance(row, Loaded)]

@@ -17,8 +17,8 @@ import apsw
 import msgspec
 
 from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
-from impl.model import NO_BALLOT, AcceptedPage, Ballot, Register, SetAside, Unshipped, vacant
-from impl.storage.engine import Batch, DiskState, Loaded, RottenPages, RottenRow, RottenRows
+from impl.model import NO_BALLOT, AcceptedPage, Ballot, Quarantine, Register, Unshipped, vacant
+from impl.storage.engine import Batch, CorruptPages, CorruptRow, CorruptRows, DiskState, Loaded
 from impl.storage.layout import replacement
 from impl.storage.listing import MARKER, TOMBSTONE
 from impl.storage.membership import Disk
@@ -30,7 +30,7 @@ from impl.storage.sqlite.rows import (
     UNKNOWN_SLOT,
     WITHOUT_BODY,
     Row,
-    decode_set_aside,
+    decode_quarantine,
     each,
     row_of,
     unbodied,
@@ -113,7 +113,7 @@ def abandon(connection: apsw.Connection) -> None:
 
 
 def _unusable(file: Path, error: apsw.Error) -> AmberioError:
-    if isinstance(error, apsw.FullError | apsw.IOError | apsw.CantOpenError) and not _has_room(file.parent):
+    if isinstance(error, apsw.FullError | apsw.IOError | apsw.CantOpenError) and not _has_free_space(file.parent):
         return DiskFull(f"{file.parent}: the disk is full, and has no room for a start; free {START_BYTES} bytes there")
     remedy = replacement(file.parent)
     if pages.is_damage(error) or isinstance(error, apsw.NotADBError):
@@ -123,7 +123,7 @@ def _unusable(file: Path, error: apsw.Error) -> AmberioError:
     return ConfigError(f"{file}: cannot be used as a database: {error}; {remedy}")
 
 
-def _has_room(directory: Path) -> bool:
+def _has_free_space(directory: Path) -> bool:
     try:
         return shutil.disk_usage(directory).free >= START_BYTES
     except OSError:
@@ -135,7 +135,7 @@ def as_error(error: apsw.Error) -> AmberioError:
     if isinstance(error, apsw.FullError):
         return DiskFull(f"the disk is full: {error}; nothing was written here")
     if pages.is_damage(error):
-        return RottenPages(f"the database has rotted, and nobody knows what is missing: {error}")
+        return CorruptPages(f"the database has rotted, and nobody knows what is missing: {error}")
     return InternalError(f"the disk failed: {error}")
 
 
@@ -199,9 +199,9 @@ def _write_state(connection: apsw.Connection, batch: Batch) -> None:
     for slot, floor in batch.floors.items():
         row = slot, floor.promised.round, floor.promised.node, floor.head.generation if floor.head else 0
         connection.execute("INSERT OR REPLACE INTO floors VALUES (?, ?, ?, ?)", row)
-    if batch.lives is not None:
-        connection.execute("DELETE FROM lives")
-        connection.executemany("INSERT INTO lives VALUES (?, ?)", list(batch.lives.items()))
+    if batch.disk_generations is not None:
+        connection.execute("DELETE FROM disk_generations")
+        connection.executemany("INSERT INTO disk_generations VALUES (?, ?)", list(batch.disk_generations.items()))
     if batch.behind is not None:
         connection.execute("DELETE FROM behind")
         connection.executemany("INSERT INTO behind VALUES (?)", [(slot,) for slot in sorted(batch.behind)])
@@ -212,14 +212,19 @@ def _write_state(connection: apsw.Connection, batch: Batch) -> None:
 
 def read_state(connection: apsw.Connection) -> DiskState:
     """The contents of the small tables."""
-    disks = connection.execute("SELECT disk, node, weight, life FROM disks ORDER BY disk").fetchall()
+    disks = connection.execute("SELECT disk, node, weight, disk_generation FROM disks ORDER BY disk").fetchall()
     return DiskState(
         numbers={key: value for key, value in connection.execute("SELECT key, value FROM node")},
         floors={
             slot: Register(Ballot(number, node), NO_BALLOT, vacant(generation))
             for slot, number, node, generation in connection.execute("SELECT * FROM floors")
         },
-        lives={node: life for node, life in connection.execute("SELECT node, life FROM lives ORDER BY node")},
+        disk_generations={
+            node: disk_generation
+            for node, disk_generation in connection.execute(
+                "SELECT node, disk_generation FROM disk_generations ORDER BY node"
+            )
+        },
         behind=frozenset(slot for (slot,) in connection.execute("SELECT slot FROM behind")),
         disks=msgspec.convert(disks, tuple[Disk, ...]),
     )
@@ -239,7 +244,7 @@ def last_event(connection: apsw.Connection) -> int:
 
 
 def read_all(connection: apsw.Connection, paths: Sequence[str]) -> dict[str, Register]:
-    """The registers of those paths that have a row; raises RottenRows."""
+    """The registers of those paths that have a row; raises CorruptRows."""
     query = f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path IN ({', '.join('?' * len(paths))})"
     return dict(map(whole, connection.execute(query, paths).fetchall()))
 
@@ -277,26 +282,26 @@ def waiting(connection: apsw.Connection) -> tuple[int, int, int]:
         "WHERE unshipped_since_ms IS NOT NULL"
     )
     ((refused,),) = connection.execute(
-        "SELECT COUNT(*) FROM registers INDEXED BY set_aside WHERE set_aside IS NOT NULL"
+        "SELECT COUNT(*) FROM registers INDEXED BY quarantined WHERE quarantined IS NOT NULL"
     )
     return int(count), int(size_bytes), int(refused)
 
 
-def set_aside(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, SetAside]]:
+def quarantined(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, Quarantine]]:
     """The next paths whose heads the archive refuses, each with the reason."""
     rows = connection.execute(
-        "SELECT path, set_aside FROM registers INDEXED BY set_aside "
-        "WHERE set_aside IS NOT NULL AND path > ? ORDER BY path LIMIT ?",
+        "SELECT path, quarantined FROM registers INDEXED BY quarantined "
+        "WHERE quarantined IS NOT NULL AND path > ? ORDER BY path LIMIT ?",
         (after, limit),
     )
-    return [(path, decode_set_aside(encoded)) for path, encoded in rows]
+    return [(path, decode_quarantine(encoded)) for path, encoded in rows]
 
 
-def unsettled(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, int]]:
-    """The next paths whose archived generation is not settled, each with that generation."""
+def unfinalized(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, int]]:
+    """The next paths whose archived generation is not finalized, each with that generation."""
     rows = connection.execute(
-        "SELECT path, archived FROM registers INDEXED BY unsettled "
-        "WHERE archived > 0 AND is_settled = 0 AND path > ? ORDER BY path LIMIT ?",
+        "SELECT path, archived FROM registers INDEXED BY unfinalized "
+        "WHERE archived > 0 AND is_finalized = 0 AND path > ? ORDER BY path LIMIT ?",
         (after, limit),
     )
     return [(path, archived) for path, archived in rows]
@@ -316,14 +321,14 @@ def imported_among(connection: apsw.Connection, digests: Collection[str]) -> lis
     return sorted({(str(path), str(digest)) for path, digest in rows if digest in digests})
 
 
-def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
     """The next `limit` rows after a path, each verified as far as it is read."""
     columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)
     rows = connection.execute(f"SELECT {columns} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit))
     return _loaded(rows, load)
 
 
-def tombstones(connection: apsw.Connection, after: str, limit: int) -> list[Loaded | RottenRow]:
+def tombstones(connection: apsw.Connection, after: str, limit: int) -> list[Loaded | CorruptRow]:
     """The next `limit` tombstones after a path, found by the indexes of deletions."""
     rows = connection.execute(
         f"SELECT {WITHOUT_BODY} FROM registers WHERE path IN ("
@@ -337,12 +342,12 @@ def tombstones(connection: apsw.Connection, after: str, limit: int) -> list[Load
     return _loaded(rows, unbodied)
 
 
-def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | RottenRow]:
-    found: list[Loaded | RottenRow] = []
+def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | CorruptRow]:
+    found: list[Loaded | CorruptRow] = []
     for row in rows:
         try:
             path, register = load(row)
-        except RottenRows as error:
+        except CorruptRows as error:
             found += error.rows
         else:
             size_bytes = sum(len(column) for column in row if isinstance(column, bytes))
@@ -351,6 +356,6 @@ def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) ->
 
 
 def of_slot(connection: apsw.Connection, slot: int) -> Iterator[tuple[str, Register]]:
-    """The registers of one slot, without bodies, in byte order of their paths; raises RottenRows."""
+    """The registers of one slot, without bodies, in byte order of their paths; raises CorruptRows."""
     query = f"SELECT {WITHOUT_BODY} FROM registers WHERE slot IN (?, {UNKNOWN_SLOT}) ORDER BY path"
     return each(connection.execute(query, (slot,)), unbodied)

@@ -8,8 +8,8 @@ from typing import Final
 import apsw
 
 from impl.errors import ConfigError
-from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
-from impl.storage.engine import Batch, DiskState, FilesRemoved, Loaded, RottenRow, Scan, Waiting
+from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.storage.engine import Batch, CorruptRow, DiskState, FilesRemoved, Loaded, Scan, Waiting
 from impl.storage.layout import replacement
 from impl.storage.sqlite import database, pages, scans
 from impl.storage.sqlite import repair as mending
@@ -56,14 +56,14 @@ class SqliteView:
         return database.read_all(self.connection, paths)
 
     @_translated()
-    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
         if with_bodies and self._inodes:
             self._check_files_exist()
             self.connection.release_memory()
         return database.page(self.connection, after, limit, with_bodies=with_bodies)
 
     @_translated()
-    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+    def tombstones(self, after: str, limit: int) -> list[Loaded | CorruptRow]:
         return database.tombstones(self.connection, after, limit)
 
     @_translated()
@@ -109,12 +109,12 @@ class SqliteView:
         return database.unshipped(self.connection, after, limit)
 
     @_translated()
-    def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
-        return database.unsettled(self.connection, after, limit)
+    def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        return database.unfinalized(self.connection, after, limit)
 
     @_translated()
-    def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
-        return database.set_aside(self.connection, after, limit)
+    def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
+        return database.quarantined(self.connection, after, limit)
 
     @_translated()
     def imported_part(self, path: str, etag: str, part: int) -> str | None:

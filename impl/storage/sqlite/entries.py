@@ -1,8 +1,8 @@
 """Reads a page of objects for a list in bulk: SQLite joins its rows into one.
 
 Row by row, Python spends ten times as long, and hands the interpreter's lock back and forth for each. Whatever is
-unusual (a rotten row, a very long head) is left to that way, in `scans.py`: then these functions return None. `rows` is
-a query from FROM on. Blocking; for threads only.
+unusual (a corrupt row, a very long head) is left to that way, in `scans.py`: then these functions return None. `rows`
+is a query from FROM on. Blocking; for threads only.
 """
 
 import struct

@@ -1,4 +1,4 @@
-"""Checks the log that a killed node left, as SQLite takes a rotten log for one that ends there; and makes it durable.
+"""Checks the log that a killed node left, as SQLite takes a corrupt log for one that ends there; and makes it durable.
 
 Each entry of the log (a frame: a header and a page) has a checksum over everything before it. So for SQLite the log
 ends at the first wrong frame, whether that has rotted, or belongs to a commit that a power cut broke off. But no commit
@@ -92,7 +92,7 @@ class _Frames:
         return False
 
     def _continues(self, number: int) -> bool:
-        """Was this frame written after the one before it? That one may be rotten: its page, or its checksum."""
+        """Was this frame written after the one before it? That one may be corrupt: its page, or its checksum."""
         before = self._checksum(number - 1), self._calculated(number - 1, self._checksum(number - 2))
         return self._checksum(number) in (self._calculated(number, checksum) for checksum in before)
 

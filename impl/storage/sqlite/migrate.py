@@ -38,12 +38,12 @@ CREATE TABLE events (number INTEGER PRIMARY KEY, events BLOB NOT NULL); -- numbe
 """
 _TIERING: Final = """
 ALTER TABLE registers ADD COLUMN archived INTEGER NOT NULL DEFAULT 0;
-ALTER TABLE registers ADD COLUMN is_settled INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE registers ADD COLUMN is_finalized INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE registers ADD COLUMN unshipped_since_ms INTEGER; -- NULL: there is nothing to ship
 ALTER TABLE registers ADD COLUMN unshipped_bytes INTEGER;
 CREATE INDEX unshipped ON registers (unshipped_since_ms, path, slot, unshipped_bytes)
     WHERE unshipped_since_ms IS NOT NULL;
-CREATE INDEX unsettled ON registers (path, archived) WHERE archived > 0 AND is_settled = 0;
+CREATE INDEX unfinalized ON registers (path, archived) WHERE archived > 0 AND is_finalized = 0;
 CREATE TABLE imported (
     path TEXT NOT NULL, etag TEXT NOT NULL, part INTEGER NOT NULL, digest TEXT NOT NULL,
     PRIMARY KEY (path, etag, part)
@@ -57,19 +57,21 @@ CREATE TABLE floors (
 """
 
 _DISKS: Final = """
-CREATE TABLE disks (disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL, life INTEGER NOT NULL);
+CREATE TABLE disks (disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL,
+    disk_generation INTEGER NOT NULL);
 """
-# `life` in the table of counters: how often the node was given an empty disk (impl/storage/disk_generations.py).
-_LIVES: Final = """
-CREATE TABLE lives (node TEXT PRIMARY KEY, life INTEGER NOT NULL) WITHOUT ROWID;
+# `disk_generation` in the table of counters: how often the node was given an empty disk
+# (impl/storage/disk_generations.py).
+_DISK_GENERATIONS: Final = """
+CREATE TABLE disk_generations (node TEXT PRIMARY KEY, disk_generation INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE behind (slot INTEGER PRIMARY KEY);
-INSERT INTO node SELECT 'life', 1 FROM node WHERE key = 'incarnation' AND value > 0;
+INSERT INTO node SELECT 'disk_generation', 1 FROM node WHERE key = 'incarnation' AND value > 0;
 """
 # `tombstone`: 1, or 2 if a write quorum is known to have it; else 0, as in rows that are older than this format.
 _SETTING_ASIDE: Final = """
-ALTER TABLE registers ADD COLUMN set_aside BLOB; -- why the archive refuses the head; NULL: it does not
+ALTER TABLE registers ADD COLUMN quarantined BLOB; -- why the archive refuses the head; NULL: it does not
 ALTER TABLE registers ADD COLUMN tombstone INTEGER NOT NULL DEFAULT 0;
-CREATE INDEX set_aside ON registers (path) WHERE set_aside IS NOT NULL;
+CREATE INDEX quarantined ON registers (path) WHERE quarantined IS NOT NULL;
 CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
 CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
 """
@@ -78,8 +80,8 @@ CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node)
 # The body is last, as what follows it can only be read past all of its pages.
 _CHECKSUMS: Final = """
 DROP INDEX unshipped;
-DROP INDEX unsettled;
-DROP INDEX set_aside;
+DROP INDEX unfinalized;
+DROP INDEX quarantined;
 DROP INDEX listed;
 DROP INDEX fresh_tombstones;
 ALTER TABLE registers RENAME TO unchecked;
@@ -87,9 +89,9 @@ CREATE TABLE registers (
     path TEXT PRIMARY KEY, slot INTEGER NOT NULL,
     promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
     accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
+    archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    set_aside BLOB, tombstone INTEGER NOT NULL,
+    quarantined BLOB, tombstone INTEGER NOT NULL,
     path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, -- impl/storage/sqlite/rows.py
     head BLOB, body BLOB
 ) WITHOUT ROWID;
@@ -98,8 +100,8 @@ _INDEXES: Final = """
 DROP TABLE unchecked;
 CREATE INDEX unshipped ON registers (unshipped_since_ms, path, slot, unshipped_bytes)
     WHERE unshipped_since_ms IS NOT NULL;
-CREATE INDEX unsettled ON registers (path, archived) WHERE archived > 0 AND is_settled = 0;
-CREATE INDEX set_aside ON registers (path) WHERE set_aside IS NOT NULL;
+CREATE INDEX unfinalized ON registers (path, archived) WHERE archived > 0 AND is_finalized = 0;
+CREATE INDEX quarantined ON registers (path) WHERE quarantined IS NOT NULL;
 CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
 CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
 """
@@ -128,9 +130,9 @@ CREATE TABLE registers (
     path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
     promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
     accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
+    archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    set_aside BLOB, deletion INTEGER NOT NULL,
+    quarantined BLOB, deletion INTEGER NOT NULL,
     path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
     head BLOB, body BLOB
 );
@@ -145,9 +147,9 @@ CREATE TABLE registers (
     path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
     promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
     accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
+    archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    set_aside BLOB, deletion INTEGER NOT NULL,
+    quarantined BLOB, deletion INTEGER NOT NULL,
     path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
     summary BLOB, summary_checksum BLOB, head BLOB, body BLOB
 );
@@ -172,9 +174,9 @@ def _with_forgetting(connection: apsw.Connection) -> None:
     connection.execute(_FORGETTING)
 
 
-def _with_lives(connection: apsw.Connection) -> None:
-    """A node that was ever started is in its first life: before this format none had a second one."""
-    connection.execute(_LIVES)
+def _with_disk_generations(connection: apsw.Connection) -> None:
+    """A node that was ever started is in its first disk_generation: before this format none had a second one."""
+    connection.execute(_DISK_GENERATIONS)
 
 
 def _with_setting_aside(connection: apsw.Connection) -> None:
@@ -235,7 +237,7 @@ FORMATS: Final[tuple[Step, ...]] = (
     _registers_only,
     _with_tiering_and_disks,
     _with_forgetting,
-    _with_lives,
+    _with_disk_generations,
     _with_setting_aside,
     _with_checksums,
     _with_every_path_twice,
@@ -284,7 +286,7 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
     """Bring the database from the format `seen` to FORMAT. No other connection may have it open.
 
     Raises DiskFull, and ConfigError if the backup cannot be made; then the registers are as they were, except that
-    rotten pages are mended. Raises apsw.Error if the disk fails.
+    corrupt pages are mended. Raises apsw.Error if the disk fails.
     """
     if seen == FORMAT:
         return

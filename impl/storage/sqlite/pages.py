@@ -1,7 +1,7 @@
 """Checksums of the database's pages, by SQLite's extension `cksumvfs`, which comes with APSW.
 
 Every page ends with a checksum, written with the page and verified whenever the page is read from the database file, be
-it of a table, an index or the free list. So rotten data is never taken for what was written. A page that fails is a
+it of a table, an index or the free list. So corrupt data is never taken for what was written. A page that fails is a
 disk error, `is_damage`, as is one on a sector that cannot be read; `repair.py` deals with both. The log has its own
 checksums, which SQLite verifies when it finds a log at a start: see `log_end.py`.
 
@@ -102,7 +102,7 @@ def check_structure(connection: apsw.Connection) -> bool:
 
 
 def make_readable(file: Path, vfs: str | None) -> None:
-    """Overwrite the pages that cannot be read, so that the drive replaces their sectors; they are rotten pages then.
+    """Overwrite the pages that cannot be read, so that the drive replaces their sectors; they are corrupt pages then.
 
     Nothing else may write to the database meanwhile.
     """

@@ -1,10 +1,10 @@
 """Rebuilds a database in which pages have rotted, from everything that can still be read. Blocking.
 
-Nothing is taken from a rotten page (pages.py), not even a row whose own checksums are right: a rotten pointer may lead
-to an older one. But each path is stored twice, in its row and in one of the indexes `objects`, `fresh_deletions` and
-`agreed`. So indexes are rebuilt from rows, and the paths of unreadable rows are known from the indexes: those registers
-are lost to this node, which recovers them from other nodes (impl/node/maintenance/recoverer.py). If neither can be read, or
-a page of another table has rotted, nobody can know what is missing, and the whole disk is lost.
+Nothing is taken from a corrupt page (pages.py), not even a row whose own checksums are right: a corrupt pointer may
+lead to an older one. But each path is stored twice, in its row and in one of the indexes `objects`, `fresh_deletions`
+and `agreed`. So indexes are rebuilt from rows, and the paths of unreadable rows are known from the indexes: those
+registers are lost to this node, which recovers them from other nodes (impl/node/maintenance/recoverer.py). If neither
+can be read, or a page of another table has rotted, nobody can know what is missing, and the whole disk is lost.
 """
 
 import shutil
@@ -71,7 +71,7 @@ def rebuild(
 
 def kept(file: Path) -> Path:
     """Where the old database is kept if something was lost."""
-    return file.with_name(f"{file.name}.rotten")
+    return file.with_name(f"{file.name}.corrupt")
 
 
 def check_other_tables(connection: apsw.Connection) -> None:
@@ -83,7 +83,7 @@ def check_other_tables(connection: apsw.Connection) -> None:
 
 
 class _Table:
-    """A table in the source and in the copy. Texts are copied as bytes, as rotten ones may not be valid text."""
+    """A table in the source and in the copy. Texts are copied as bytes, as corrupt ones may not be valid text."""
 
     def __init__(self, source: apsw.Connection, copy: apsw.Connection, name: str) -> None:
         self.name = name
@@ -150,7 +150,7 @@ def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[
         copy.pragma("journal_mode", "off")
         copy.pragma("synchronous", "off")
         # This writes the first page, from which the extension learns that there are checksums. Otherwise the pages
-        # that overflow the cache would get none, and be taken for rotten when they are read back.
+        # that overflow the cache would get none, and be taken for corrupt when they are read back.
         copy.pragma("user_version", 1)
         yield copy
     finally:

@@ -14,8 +14,8 @@ import apsw
 import msgspec
 import xxhash
 
-from impl.model import Ballot, Head, Register, SetAside
-from impl.storage.engine import RottenRow, RottenRows
+from impl.model import Ballot, Head, Quarantine, Register
+from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
 from impl.summary import summary_of
 
@@ -35,9 +35,9 @@ PUT: Final = (
 _PUT_ANEW: Final = f"INSERT OR REPLACE INTO registers VALUES ({', '.join(_PLACES[:17])})"  # in format 6
 PLAIN: Final = (
     "slot, promised_round, CAST(promised_node AS BLOB), accepted_round, CAST(accepted_node AS BLOB), "
-    "archived, is_settled, unshipped_since_ms, unshipped_bytes, set_aside"
+    "archived, is_finalized, unshipped_since_ms, unshipped_bytes, quarantined"
 )
-"""Texts are read as bytes, as rotten ones may not be valid text."""
+"""Texts are read as bytes, as corrupt ones may not be valid text."""
 WITHOUT_BODY: Final = f"CAST(path AS BLOB), path_checksum, checksum, body_checksum, head, deletion, {PLAIN}"
 Found = TypeVar("Found")
 
@@ -66,7 +66,7 @@ _decode_unread = msgspec.msgpack.Decoder(
 ).decode
 LONG_HEAD_BYTES: Final = 4096
 """A longer encoded head has many versions; lists that do not need the older ones skip decoding them."""
-decode_set_aside = msgspec.msgpack.Decoder(SetAside).decode
+decode_quarantine = msgspec.msgpack.Decoder(Quarantine).decode
 _hash: Final = xxhash.xxh3_64_digest
 
 
@@ -79,19 +79,19 @@ def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) ->
         encoded = _encode(head if body is None else without_body(head))
         if register.waits_for_archive(is_tiered):
             since_ms, size_bytes = head.updated_at_ms, head.size_bytes
-    set_aside = None if register.set_aside is None else _encode(register.set_aside)
+    quarantined = None if register.quarantined is None else _encode(register.quarantined)
     name = path.encode()
     body_checksum = None if body is None else _hash(body)
     promised_node, accepted_node = promised.node.encode(), accepted.node.encode()
     checksum = _checksum(
         name, body_checksum, encoded,
         slot, promised.round, promised_node, accepted.round, accepted_node,
-        register.archived, int(register.is_settled), since_ms, size_bytes, set_aside,
+        register.archived, int(register.is_finalized), since_ms, size_bytes, quarantined,
     )  # fmt: skip
     return (
         path, slot, promised.round, promised.node, accepted.round, accepted.node,
-        register.archived, register.is_settled, since_ms, size_bytes,
-        set_aside, deletion_of(register),
+        register.archived, register.is_finalized, since_ms, size_bytes,
+        quarantined, deletion_of(register),
         _hash(name), checksum, body_checksum, entry_checksum(path, accepted, encoded),
         *summary_columns(path, register), encoded, body,
     )  # fmt: skip
@@ -124,23 +124,23 @@ def _current(encoded: bytes) -> Head:
 
 
 def unbodied(row: Sequence[Any], *, with_older: bool = True) -> tuple[str, Register]:
-    """Decode the columns of WITHOUT_BODY into a path and a register without body; raises RottenRows."""
+    """Decode the columns of WITHOUT_BODY into a path and a register without body; raises CorruptRows."""
     path, path_checksum, checksum, body_checksum, head, deletion, *plain = row
     try:
         if _hash(_encode((path, body_checksum, head, *plain))) == checksum and _hash(path) == path_checksum:
-            _, promised, promised_node, accepted, accepted_node, archived, is_settled, _, _, set_aside = plain
+            _, promised, promised_node, accepted, accepted_node, archived, is_finalized, _, _, quarantined = plain
             ballots = Ballot(promised, promised_node.decode()), Ballot(accepted, accepted_node.decode())
             decode = _decode_head if with_older or len(head or b"") < LONG_HEAD_BYTES else _current
             decoded = None if head is None else decode(head)
-            refused = None if set_aside is None else decode_set_aside(set_aside)
-            register = Register(*ballots, decoded, archived, bool(is_settled), refused)
+            refused = None if quarantined is None else decode_quarantine(quarantined)
+            register = Register(*ballots, decoded, archived, bool(is_finalized), refused)
             assert register.accepted <= register.promised, "accepting a ballot also promises it"
             kind = deletion_of(register)
             if deletion in (0, kind, AGREED.get(kind)):
                 return path.decode(), register
     except (TypeError, ValueError, msgspec.DecodeError):
         pass  # a column of another type than it was written with
-    raise RottenRows([_rotten(row)])
+    raise CorruptRows([_corrupt(row)])
 
 
 def whole(row: Sequence[Any]) -> tuple[str, Register]:
@@ -148,7 +148,7 @@ def whole(row: Sequence[Any]) -> tuple[str, Register]:
     *rest, body = row
     path, register = unbodied(rest)
     if (None if body is None else _hash(body)) != rest[3]:
-        raise RottenRows([_rotten(rest)])
+        raise CorruptRows([_corrupt(rest)])
     if body is None or register.head is None:
         return path, register
     return path, msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, body=body))
@@ -159,35 +159,38 @@ def lost_row(path: bytes, slot: int) -> Row:
     return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", *[None] * 6
 
 
-def _rotten(row: Sequence[Any]) -> RottenRow:
+def _corrupt(row: Sequence[Any]) -> CorruptRow:
     path, path_checksum, checksum, body_checksum, head, _, *plain = row
     name = path if isinstance(path, bytes) else repr(path).encode()
     is_path_right = _hash(name) == path_checksum
     if not is_path_right and isinstance(head, bytes | None) and isinstance(body_checksum, bytes | None):
         is_path_right = _checksum(name, body_checksum, head, *plain) == checksum  # only the path's checksum has rotted
-    _, _, _, accepted, accepted_node, _, _, _, unshipped_bytes, set_aside = plain
+    _, _, _, accepted, accepted_node, _, _, _, unshipped_bytes, quarantined = plain
     is_ballot = isinstance(accepted, int) and isinstance(accepted_node, bytes)
-    return RottenRow(
+    return CorruptRow(
         name.decode(errors="replace"),
         is_path_right,
         Ballot(accepted, accepted_node.decode(errors="replace")) if is_ballot else Ballot(0, ""),
         unshipped_bytes if isinstance(unshipped_bytes, int) else None,
-        set_aside is not None,
+        quarantined is not None,
     )
 
 
 def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], Found]) -> Iterator[Found]:
-    """Apply `read` to each row. Raises RottenRows with all rotten ones after the last row: callers must go on to it."""
-    rotten: list[RottenRow] = []
+    """Apply `read` to each row.
+
+    Raises CorruptRows with all corrupt ones after the last row: callers must go on to it.
+    """
+    corrupt: list[CorruptRow] = []
     for row in rows:
         try:
             found = read(row)
-        except RottenRows as error:
-            rotten.extend(error.rows)
+        except CorruptRows as error:
+            corrupt.extend(error.rows)
         else:
             yield found
-    if rotten:
-        raise RottenRows(rotten)
+    if corrupt:
+        raise CorruptRows(corrupt)
 
 
 def rewrite(connection: apsw.Connection) -> None:
@@ -195,8 +198,8 @@ def rewrite(connection: apsw.Connection) -> None:
 
     A row that cannot be decoded gets an invalid checksum.
     """
-    plain = "slot, promised_round, promised_node, accepted_round, accepted_node, archived, is_settled"
-    later = "unshipped_since_ms, unshipped_bytes, set_aside, tombstone"
+    plain = "slot, promised_round, promised_node, accepted_round, accepted_node, archived, is_finalized"
+    later = "unshipped_since_ms, unshipped_bytes, quarantined, tombstone"
     rows = connection.execute(f"SELECT path, {plain}, {later}, head, body FROM unchecked ORDER BY path")
     connection.executemany(_PUT_ANEW, (_checked(*row) for row in rows))
 
@@ -237,12 +240,12 @@ def mark_deletions(connection: apsw.Connection) -> None:
 
 
 def add_entry_checksums(connection: apsw.Connection) -> None:
-    """Copy the table `by_path` of format 9; within the caller's transaction. Rotten rows get no new checksum."""
+    """Copy the table `by_path` of format 9; within the caller's transaction. Corrupt rows get no new checksum."""
 
     def checksum_of(*row: Any) -> bytes | None:
         try:
             path, register = unbodied(row, with_older=False)
-        except RottenRows:
+        except CorruptRows:
             return None
         return entry_checksum(path, register.accepted, row[4])
 
@@ -254,13 +257,13 @@ def add_entry_checksums(connection: apsw.Connection) -> None:
 
 
 def add_summaries(connection: apsw.Connection) -> None:
-    """Copy the table `unsummarised` of format 10; within the caller's transaction. Rotten rows get no summary."""
+    """Copy the table `unsummarised` of format 10; within the caller's transaction. Corrupt rows get no summary."""
 
     @lru_cache(maxsize=1)  # each row is asked for twice
     def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
         try:
             return summary_columns(*unbodied(row, with_older=False))
-        except RottenRows:
+        except CorruptRows:
             return None, None
 
     connection.create_scalar_function("summary_of", lambda *row: columns_of(*row)[0], deterministic=True)

@@ -12,7 +12,7 @@ import msgspec
 
 from impl.model import Ballot, Register, Rows
 from impl.storage import packed
-from impl.storage.engine import RottenRow, RottenRows
+from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import (
     DELETIONS_MAX,
     MARKER,
@@ -68,7 +68,7 @@ def scan(
     version is a delete marker are included like any other. Of these registers, only the accepted ballot and head are
     certain to be there, and without `with_heads` only the ballot. With `may_pack`, see `engine.Scan`.
 
-    Raises RottenRows, as a page without a register states that there is none; unless `may_skip`.
+    Raises CorruptRows, as a page without a register states that there is none; unless `may_skip`.
     """
     where, arguments = _range(prefix, after)
     bounds = _Bounds(where, arguments, limit, with_older, bytes_max, may_skip)
@@ -115,22 +115,22 @@ def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: s
         (*bounds.arguments, -1 if bounds.may_skip else bounds.limit),
     )
     found: list[tuple[str, Register]] = []
-    rotten: list[RottenRow] = []
+    corrupt: list[CorruptRow] = []
     size_bytes = 0
     is_full = False
     for row in rows:
         try:
             path, register = unbodied(row, with_older=bounds.with_older)
-        except RottenRows as error:
-            rotten.extend(error.rows)
+        except CorruptRows as error:
+            corrupt.extend(error.rows)
             continue
         found.append((path, register if bounds.with_older else without_older(register)))
         size_bytes += len(row[4] or b"")
         if is_full := size_bytes >= bounds.bytes_max or len(found) >= bounds.limit:
             break
     rows.close()  # the traceback of an error would keep it open, and with it a snapshot of the database
-    if rotten and not bounds.may_skip:
-        raise RottenRows(rotten)
+    if corrupt and not bounds.may_skip:
+        raise CorruptRows(corrupt)
     return Rows(found, is_full)
 
 
@@ -152,7 +152,7 @@ def at(connection: apsw.Connection, paths: Sequence[str], bytes_max: int = SCAN_
     """The registers of those paths that have one, in the order given, without bodies.
 
     For a tombstone there is only the ballot at which it was accepted. The result ends early (`has_more`) when its heads
-    reach `bytes_max`. Raises RottenRows.
+    reach `bytes_max`. Raises CorruptRows.
     """
     found: list[tuple[str, Register]] = []
     size_bytes = 0

@@ -10,7 +10,7 @@ import apsw
 def transaction(connection: apsw.Connection) -> Iterator[None]:
     """One snapshot for reads, and one commit for writes; within a transaction, it is part of that.
 
-    On a rotten page or a full disk, SQLite rolls back by itself. APSW's `with connection` then fails to do so again,
+    On a corrupt page or a full disk, SQLite rolls back by itself. APSW's `with connection` then fails to do so again,
     and raises that error in place of the one which says what to do.
     """
     if connection.in_transaction:

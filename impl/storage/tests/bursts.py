@@ -42,7 +42,7 @@ STEPS: Final = st.builds(
     st.integers(1, 20),
     st.integers(0, len(BODIES) - 1),
 )
-Answer = Committed | Register | AmberioError
+Response = Committed | Register | AmberioError
 
 
 def slot_of(path: str) -> int:
@@ -57,7 +57,7 @@ class Burst:
 
     def __init__(self, asked: list[Step], store: RegisterStore, is_dead: Callable[[], bool]) -> None:
         self.asked = asked
-        self.answers: list[tuple[Step, Answer]] = []
+        self.answers: list[tuple[Step, Response]] = []
         self._store = store
         self._is_dead = is_dead
         self._unanswered: set[int] = set()
@@ -83,13 +83,13 @@ class Burst:
 
     def _ask(self, step: Step) -> None:
         self._unanswered.add(id(step))
-        on_answer = partial(self._on_answer, step)
+        on_response = partial(self._on_response, step)
         if step.what == "read":
-            self._store.read_then(step.path, on_answer)
+            self._store.read_then(step.path, on_response)
         else:
-            self._store.apply_then(step.path, slot_of(step.path), step.decide, on_answer)
+            self._store.apply_then(step.path, slot_of(step.path), step.decide, on_response)
 
-    def _on_answer(self, step: Step, answer: Answer) -> None:
+    def _on_response(self, step: Step, answer: Response) -> None:
         if not self._is_dead():
             self.answers.append((step, answer))
         self._unanswered.discard(id(step))

@@ -1,4 +1,4 @@
-"""The implementations of `impl/storage/interface.py` that `test_conformance*.py` try: each engine, and several disks."""
+"""The implementations of the store that `test_conformance*.py` try: each engine, and several disks."""
 
 import asyncio
 import os

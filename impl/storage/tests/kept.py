@@ -12,21 +12,21 @@ from typing import Any
 import msgspec
 
 from impl.errors import AmberioError
-from impl.model import VIRGIN, Ballot, Head, Register, Rows
+from impl.model import UNPROMISED, Ballot, Head, Register, Rows
 from impl.storage.listing import without_body
 from impl.storage.tests.bursts import PATHS, Burst, slot_of
 from impl.storage.uses import Part
 
 
 class KeptRegisters:
-    """The registers by their paths; one that is not named is VIRGIN."""
+    """The registers by their paths; one that is not named is UNPROMISED."""
 
     def __init__(self) -> None:
         self.registers: dict[str, Register] = {}
         self.at_start: dict[str, Register] = {}
 
     def of(self, path: str) -> Register:
-        return self.registers.get(path, VIRGIN)
+        return self.registers.get(path, UNPROMISED)
 
     def start(self) -> None:
         """A process begins with what is there."""
@@ -80,7 +80,7 @@ class KeptRegisters:
         A path has what was acknowledged, or what was asked for later; and what was read of it, it still has.
         """
         for path in PATHS:
-            chain = [before.get(path, VIRGIN)]
+            chain = [before.get(path, UNPROMISED)]
             for step in burst.asked:
                 if step.path == path and step.what != "read":
                     chain.append(step.decide(chain[-1]).register)
@@ -89,7 +89,7 @@ class KeptRegisters:
             assert left[path] in chain, "nothing is there that nobody asked for"
             last = len(chain) - 1 - chain[::-1].index(left[path])
             assert all(chain.index(register) <= last for register in seen), "what was answered outlives trouble"
-            if left[path] != VIRGIN:
+            if left[path] != UNPROMISED:
                 self.registers[path] = left[path]
 
     def check_events(
@@ -104,7 +104,7 @@ class KeptRegisters:
         for path in PATHS:
             register = self.of(path)
             if path not in last:
-                assert register == self.at_start.get(path, VIRGIN)
+                assert register == self.at_start.get(path, UNPROMISED)
                 continue
             ballot = msgspec.convert(last[path]["ballot"], Ballot)
             assert ballot == (register.accepted if last[path]["event"] == "Accept" else register.promised)

@@ -14,9 +14,9 @@ from impl.model import (
     Ballot,
     Code,
     PartRef,
+    Quarantine,
     Register,
     Rows,
-    SetAside,
     Unshipped,
     vacant,
 )
@@ -58,7 +58,7 @@ registers = st.builds(Register, _promises) | st.builds(
     st.sampled_from(HEADS),
     st.sampled_from((0, 0, 3)),
     st.booleans(),
-    st.sampled_from((None, None, None, SetAside("denied", 1))),
+    st.sampled_from((None, None, None, Quarantine("denied", 1))),
 )
 
 
@@ -76,9 +76,11 @@ def batches(draw: st.DrawFn) -> Batch:
         ],
         events=[(0, b'{"n":%d}' % number) for number in draw(st.lists(st.integers(0, 9), max_size=2))],
         prune=draw(st.sampled_from((0, 0, 3, 2**63 - 1))),
-        numbers=draw(st.dictionaries(st.sampled_from(("life", "mark/n2/1")), st.none() | st.integers(0, 2**62))),
+        numbers=draw(
+            st.dictionaries(st.sampled_from(("disk_generation", "mark/n2/1")), st.none() | st.integers(0, 2**62))
+        ),
         floors=draw(st.dictionaries(st.integers(0, 1), floors, max_size=1)),
-        lives=draw(st.sampled_from((None, None, {}, {"n2": 3}))),
+        disk_generations=draw(st.sampled_from((None, None, {}, {"n2": 3}))),
         behind=draw(st.sampled_from((None, None, frozenset[int](), frozenset({0, 1})))),
         disks=draw(st.sampled_from((None, None, (Disk(1, "n1", 0.5, 2), Disk(2, "n1", 3.0))))),
     )
@@ -120,7 +122,7 @@ def answers(engine: Engine, view: View) -> Answers:
         found["tombstones", page] = [(row.path, row.register) if isinstance(row, Loaded) else row for row in rows]
         found["accepted", page] = view.accepted_page([0], *page)
         found["fresh", page] = view.fresh_deletions(*page)
-        found["archive", page] = view.unsettled(*page), view.set_aside(*page)
+        found["archive", page] = view.unfinalized(*page), view.quarantined(*page)
     for scan in SCANS:
         listed, last = view.scan(scan)
         found[scan] = _certain(listed, scan), last
@@ -182,8 +184,8 @@ class Model(msgspec.Struct, frozen=True):
             if each.head and each.waits_for_archive(self.puts[path].is_tiered)
         ]
         waiting.sort(key=lambda each: each.since_ms)
-        refused = [(path, each.set_aside) for path, each in rows.items() if each.set_aside]
-        unsettled = [(path, each.archived) for path, each in rows.items() if each.archived and not each.is_settled]
+        refused = [(path, each.quarantined) for path, each in rows.items() if each.quarantined]
+        unfinalized = [(path, each.archived) for path, each in rows.items() if each.archived and not each.is_finalized]
         accepted = {path: each.accepted for path, each in rows.items() if each.accepted}
         at = {
             path: Register(each.accepted, each.accepted) if each.is_tombstone else each for path, each in rows.items()
@@ -213,7 +215,9 @@ class Model(msgspec.Struct, frozen=True):
             found["tombstones", page] = [row for row in rows.items() if row[1].is_tombstone and row[0] > after][:limit]
             found["accepted", page] = AcceptedPage(ballots, paths[-1] if len(paths) == limit else None)
             found["fresh", page] = [row for row in fresh if row[0] > after][:limit]
-            found["archive", page] = tuple([row for row in of if row[0] > after][:limit] for of in (unsettled, refused))
+            found["archive", page] = tuple(
+                [row for row in of if row[0] > after][:limit] for of in (unfinalized, refused)
+            )
         for scan in SCANS:
             found[scan] = _certain(_scan(rows, fresh, scan), scan), self.last_event
         return found

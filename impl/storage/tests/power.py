@@ -34,15 +34,15 @@ class _Durable:
             _write(self.synced, offset, written)
         self.unsynced.clear()
 
-    def left(self, chance: random.Random | None) -> bytes:
+    def left(self, rng: random.Random | None) -> bytes:
         """All of it, or what happened to reach the platter: each write whole, torn or not at all."""
         content = bytearray(self.synced)
         for offset, written in self.unsynced:
-            fate = chance.random() if chance is not None else 1.0
+            fate = rng.random() if rng is not None else 1.0
             if fate < 0.5:
                 continue
-            if fate < 0.7 and chance is not None and written:
-                written = written[: chance.choice((0, *range(-offset % SECTOR_BYTES, len(written), SECTOR_BYTES)))]
+            if fate < 0.7 and rng is not None and written:
+                written = written[: rng.choice((0, *range(-offset % SECTOR_BYTES, len(written), SECTOR_BYTES)))]
             _write(content, offset, written)
         return bytes(content)
 
@@ -65,7 +65,7 @@ class PoweredDisk(RealDisk):
         self._left: dict[str, bytes] = {}
         self._trouble: Trouble | None = None
         self._writes_left = 0
-        self._chance = random.Random(0)
+        self._rng = random.Random(0)
         self._lock = threading.Lock()
         self._usual = apsw.vfs_names()[0]
         self._vfs = _Vfs(self, f"powered-{directory.name}")
@@ -79,7 +79,7 @@ class PoweredDisk(RealDisk):
 
     def strike(self, trouble: Trouble, after_writes: int, seed: int) -> None:
         """Trouble comes when so many more writes and syncs were asked for; `seed` decides what a power cut leaves."""
-        self._trouble, self._writes_left, self._chance = trouble, after_writes, random.Random(seed)
+        self._trouble, self._writes_left, self._rng = trouble, after_writes, random.Random(seed)
 
     @property
     def has_struck(self) -> bool:
@@ -165,8 +165,8 @@ class PoweredDisk(RealDisk):
 
     def _die(self) -> None:
         self.is_dead = True
-        chance = None if self._trouble == "kill" else self._chance
-        self._left = {name: file.left(chance) for name, file in self._files.items()}
+        rng = None if self._trouble == "kill" else self._rng
+        self._left = {name: file.left(rng) for name, file in self._files.items()}
 
 
 class PoweredFiles(PoweredDisk):
@@ -205,7 +205,7 @@ class PoweredFiles(PoweredDisk):
 
     def _die(self) -> None:
         if self._trouble != "kill":
-            self._files |= {str(file): kept for file, kept in self._removed.items() if self._chance.random() < 0.5}
+            self._files |= {str(file): kept for file, kept in self._removed.items() if self._rng.random() < 0.5}
         super()._die()
 
 

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from impl.errors import AmberioError
 from impl.model import (
     NO_BALLOT,
-    VIRGIN,
+    UNPROMISED,
     Ballot,
     Register,
     vacant,
@@ -75,7 +75,7 @@ async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[
             continue
         decide = accepting(path, round, body) if what == "accept" else preparing(path, round)
         store.apply_then(path, slot(path), decide, answer.set_result)
-        found = model.get(path, VIRGIN)
+        found = model.get(path, UNPROMISED)
         step = decide(found)
         expected.append((found, step.register, step.taken))
         if step.taken:
@@ -92,7 +92,7 @@ async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[
     for path in PATHS:
         of_path = [index for index in order if asked[index][1] == path and asked[index][0] != "read"]
         assert of_path == sorted(of_path), "steps on a path are answered in order"
-        assert await store.read(path) == model.get(path, VIRGIN)
+        assert await store.read(path) == model.get(path, UNPROMISED)
     return changed
 
 
@@ -182,7 +182,7 @@ def test_slotlets_differ_exactly_where_heads_do(engine: Engine, tmp_path: Path) 
     asyncio.run(run())
 
 
-# -- LifeRecord, Counters and ImportedParts
+# -- DiskGenerationRecord, Counters and ImportedParts
 
 
 @every_engine
@@ -207,15 +207,15 @@ def test_no_round_and_no_incarnation_is_ever_used_again(engine: Engine, starts: 
 @every_engine
 def test_what_a_node_has_recorded_outlives_its_process(engine: Engine, tmp_path: Path) -> None:
     async def record(store: Store) -> None:
-        for life in (1, 3, 2):
-            await store.learn("n2", life)
+        for disk_generation in (1, 3, 2):
+            await store.learn("n2", disk_generation)
         assert await store.recall("place") == 0
         await store.remember("place", 7)
         assert await store.imported_part("p", "etag", 1) is None
         await store.keep_imported_part("p", "etag", 1, "digest")
 
     async def recall(store: Store) -> None:
-        assert (store.life, store.lives) == (1, {"n2": 3}), "a life only rises"
+        assert (store.disk_generation, store.disk_generations) == (1, {"n2": 3}), "a life only rises"
         assert await store.recall("place") == 7
         assert await store.imported_part("p", "etag", 1) == "digest"
         assert await store.imported_part("p", "other", 1) is None
@@ -273,7 +273,7 @@ def test_a_slot_that_is_caught_up_promises_no_less_than_was_promised_before(
         assert store.behind == {lost, (lost + 1) % SLOTS}
         await store.apply("lost", lost, accepting("lost", 20))
         if is_read_before:
-            assert await store.read(other) == VIRGIN
+            assert await store.read(other) == UNPROMISED
         for promised in (floor, lower):
             floors = {lost: Register(Ballot(promised, "n2"), NO_BALLOT, vacant(4))}
             await store.caught_up(floors, events.Back(read="q", counted=(), slots=(lost,), total_slots=SLOTS))

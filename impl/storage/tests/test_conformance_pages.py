@@ -15,8 +15,8 @@ from impl.model import (
     NOTHING_AFTER,
     Ballot,
     PartRef,
+    Quarantine,
     Register,
-    SetAside,
     Unshipped,
 )
 from impl.protocol.acceptor import Step, on_accept
@@ -32,16 +32,16 @@ AT: Final = Ballot(3, "n1")
 PART: Final = PartRef("d" * 64, 100_000)
 WHOLE: Final = head(3, b"body")
 PREFIX: Final = "a"
-REFUSED: Final = SetAside("access denied", 1)
+REFUSED: Final = Quarantine("access denied", 1)
 KINDS: Final = {
     "promised": Register(AT),
     "accepted": Register(AT, AT, WHOLE),
     "with parts": Register(AT, AT, msgspec.structs.replace(WHOLE, body=None, parts=(PART,))),
     "deleted": Register(AT, AT, head(3, None, deleted=True)),
     "archived": Register(AT, AT, WHOLE, archived=3),
-    "settled": Register(AT, AT, WHOLE, archived=3, is_settled=True),
-    "written since": Register(AT, AT, WHOLE, archived=2, is_settled=True),
-    "refused": Register(AT, AT, WHOLE, set_aside=REFUSED),
+    "finalized": Register(AT, AT, WHOLE, archived=3, is_finalized=True),
+    "written since": Register(AT, AT, WHOLE, archived=2, is_finalized=True),
+    "refused": Register(AT, AT, WHOLE, quarantined=REFUSED),
 }
 
 
@@ -64,8 +64,8 @@ def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
         "unshipped": [
             Unshipped(WHOLE.updated_at_ms, path, slot(path), reg.head.size_bytes) for path, reg in waiting if reg.head
         ],
-        "unsettled": [(path, reg.archived) for path, reg in rows if reg.archived and not reg.is_settled],
-        "set aside": [(path, register.set_aside) for path, register in rows if register.set_aside],
+        "unfinalized": [(path, reg.archived) for path, reg in rows if reg.archived and not reg.is_finalized],
+        "set aside": [(path, register.quarantined) for path, register in rows if register.quarantined],
     }
 
 
@@ -112,8 +112,8 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
     await follow("with parts", with_parts)
     for name, query in (
         ("fresh deletions", store.fresh_deletions),
-        ("unsettled", store.unsettled),
-        ("set aside", store.set_aside),
+        ("unfinalized", store.unfinalized),
+        ("set aside", store.quarantined),
     ):
         last = ""
         while page := await query(last, limit):
@@ -149,7 +149,7 @@ def test_the_pages_of_each_query_have_what_it_is_about_once_and_in_order(
         wanted = expected(registers)
         assert await paged(store, limit) == wanted
         backlog = store.backlog
-        assert (backlog.registers, backlog.set_aside) == (len(wanted["unshipped"]), len(wanted["set aside"]))
+        assert (backlog.registers, backlog.quarantined) == (len(wanted["unshipped"]), len(wanted["set aside"]))
         assert set(store.digests.all()) == {slot(path) for path, register in registers.items() if register.accepted}
 
     with scratch() as directory:

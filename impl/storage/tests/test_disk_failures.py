@@ -11,7 +11,7 @@ import apsw
 import pytest
 
 from impl.errors import AmberioError, ConfigError, DiskFailed, DiskFull, InternalError
-from impl.model import NO_BALLOT, VIRGIN, Ballot, Register
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.reserve import Reserve
@@ -53,10 +53,10 @@ def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Pa
             kept, refused = await fill(store, at_once=8, most=400)
             assert kept and refused
             for path in refused:
-                assert await store.read(path) == VIRGIN
+                assert await store.read(path) == UNPROMISED
             limit_pages(store, 1 << 20)
             again = await store.apply(refused[0], 1, accepting(refused[0], 2))
-            assert again.found == VIRGIN and again.taken
+            assert again.found == UNPROMISED and again.taken
             kept[refused[0]] = again.register
         assert {str(event["path"]) for _, event in tracer.durable} == set(kept)
         assert [number for number, _ in tracer.durable] == list(range(1, len(kept) + 1)), "no number is left out"
@@ -197,7 +197,7 @@ def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
                 await store.scan("", None, 10)
         async with opened(tmp_path) as store:
             assert (await store.read("a")).generation in (1, 2)
-            assert (await store.read("b")) == VIRGIN and first.taken
+            assert (await store.read("b")) == UNPROMISED and first.taken
 
     asyncio.run(story())
 

@@ -12,25 +12,25 @@ from impl.storage.store import RegisterStore
 
 def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_restarts(tmp_path: Path) -> None:
     store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    assert not store.is_initialised and store.is_lost(7) and (store.life, store.incarnation) == (0, 1)
+    assert not store.is_initialised and store.is_lost(7) and (store.disk_generation, store.incarnation) == (0, 1)
     store.initialise(3, (5, 7))
-    given = (store.life, store.behind, store.incarnation)
+    given = (store.disk_generation, store.behind, store.incarnation)
     assert store.is_initialised and given == (3, {5, 7}, 2 * INCARNATIONS + 1)
     store.abandon()
     again = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    assert (again.life, again.behind, again.incarnation) == given
+    assert (again.disk_generation, again.behind, again.incarnation) == given
     again.abandon()
 
 
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, 4)), min_size=1, max_size=5))
-def test_no_start_of_a_later_life_has_the_number_of_an_earlier_one(lives: list[tuple[int, int]]) -> None:
+def test_no_start_of_a_later_life_has_the_number_of_an_earlier_one(disk_generations: list[tuple[int, int]]) -> None:
     numbers: list[int] = []
-    life = 0
-    for gap, starts in lives:
-        life += gap
+    disk_generation = 0
+    for gap, starts in disk_generations:
+        disk_generation += gap
         counted = 0  # the disk is empty
         for _ in range(starts):
-            counted = next_incarnation(counted, life)
+            counted = next_incarnation(counted, disk_generation)
             numbers.append(counted)
     assert numbers == sorted(set(numbers))
     assert next_incarnation(0, 0) == next_incarnation(0, 1) == 1

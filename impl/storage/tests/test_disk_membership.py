@@ -44,7 +44,7 @@ def of_two(tmp_path: Path) -> Iterator[list[Configured]]:
 
 
 @contextmanager
-def _set_aside(place: Configured) -> Iterator[Path]:
+def _quarantined(place: Configured) -> Iterator[Path]:
     """While this lasts, the disk is not there."""
     aside = place.path.with_suffix(".aside")
     place.path.rename(aside)
@@ -59,10 +59,10 @@ def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_whic
     of_two: list[Configured],
 ) -> None:
     for place in of_two:
-        with _set_aside(place):
+        with _quarantined(place):
             for _ in range(2):  # to try it again changes nothing
                 again = Opened(of_two)
-                assert (again.node.is_initialised, again.node.life) == (False, 1)
+                assert (again.node.is_initialised, again.node.disk_generation) == (False, 1)
                 for slot, directory in enumerate(again.directories):
                     assert again.node.is_lost(slot) == (directory == place.path)
                 again.kill()
@@ -84,8 +84,13 @@ def test_a_disk_that_replaces_another_begins_a_life_without_its_slots_and_the_ot
     async def serve() -> None:
         opened = Opened([b, a])
         node = opened.node
-        assert (node.is_initialised, node.life, node.behind, node.incarnation) == (True, 2, frozenset(lost), 2**20 + 1)
-        assert {store.disk: store.life for store in opened.stores} == {1: 2, 2: 2}
+        assert (node.is_initialised, node.disk_generation, node.behind, node.incarnation) == (
+            True,
+            2,
+            frozenset(lost),
+            2**20 + 1,
+        )
+        assert {store.disk: store.disk_generation for store in opened.stores} == {1: 2, 2: 2}
         async with opened:
             for path in PATHS:
                 is_kept = slot_of(path, SLOTS) not in lost
@@ -111,7 +116,7 @@ def test_a_new_life_does_not_raise_the_mark_of_a_disk_with_data_which_would_hide
     copy.rename(kept.path)
     with_copy = Opened(of_two)
     assert with_copy.node.marks == {1: before, 2: first_mark(2)}
-    assert {store.life for store in with_copy.stores} == {2}
+    assert {store.disk_generation for store in with_copy.stores} == {2}
     with_copy.kill()
 
 
@@ -126,11 +131,13 @@ def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or
     real = RegisterStore.initialise
     initialised: list[int] = []
 
-    def once(store: RegisterStore, life: int, behind: Collection[int], listed: Sequence[Disk] | None = None) -> None:
+    def once(
+        store: RegisterStore, disk_generation: int, behind: Collection[int], listed: Sequence[Disk] | None = None
+    ) -> None:
         if initialised:
             raise KeyboardInterrupt
         initialised.append(store.disk)
-        real(store, life, behind, listed)
+        real(store, disk_generation, behind, listed)
 
     with monkeypatch.context() as crashing, pytest.raises(KeyboardInterrupt):
         crashing.setattr(RegisterStore, "initialise", once)
@@ -138,10 +145,10 @@ def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or
     again.kill()
 
     after = Opened(of_two)
-    assert initialised == [1] and after.node.life == 2
+    assert initialised == [1] and after.node.disk_generation == 2
     assert {slot for slot in range(SLOTS) if after.node.is_lost(slot)} == (lost if is_lost_again else set())
     if not is_lost_again:
-        assert after.node.behind == lost and {store.life for store in after.stores} == {2}
+        assert after.node.behind == lost and {store.disk_generation for store in after.stores} == {2}
     after.kill()
     both = [*of_two]
     both[replaced] = Configured(tmp_path / "old", 1.0)
@@ -167,7 +174,7 @@ def test_a_node_with_one_disk_is_not_given_a_second_one(tmp_path: Path) -> None:
     assert "n1 is given 2 disks but was initialised with 1" in refused(places(tmp_path, "a", "b"))
     # as the version before this one left it: nothing says that it is the only one, but there is data
     connection = open_database(tmp_path / "a" / "registers.db")
-    connection.execute("DELETE FROM disks; DELETE FROM node WHERE key IN ('disk', 'is_settled')")
+    connection.execute("DELETE FROM disks; DELETE FROM node WHERE key IN ('disk', 'is_finalized')")
     connection.close()
     assert "holds the data of a node with one disk" in refused(places(tmp_path, "a", "b"))
     Opened(places(tmp_path, "a")).kill()
@@ -192,12 +199,12 @@ def test_a_first_start_that_crashes_at_any_line_is_done_again(tmp_path: Path, mo
         configured = places(tmp_path, f"{count}a", f"{count}b", f"{count}c")
         left = count
 
-        def be(store: RegisterStore, disk: int, listed: Sequence[Disk], *, is_settled: bool) -> None:
+        def be(store: RegisterStore, disk: int, listed: Sequence[Disk], *, is_finalized: bool) -> None:
             nonlocal left
             if left == 0:
                 raise KeyboardInterrupt
             left -= 1
-            real(store, disk, listed, is_settled=is_settled)
+            real(store, disk, listed, is_finalized=is_finalized)
 
         monkeypatch.setattr(RegisterStore, "be", be)
         try:
@@ -218,21 +225,25 @@ LISTED = tuple(Disk(disk, NODE, 1.0) for disk in (1, 2, 3))
 def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_that_are_missing(
     order: list[int], empty: set[int], data: st.DataObject
 ) -> None:
-    lives = {disk: data.draw(st.integers(1, 3)) for disk in (1, 2, 3)}
-    listed = tuple(Disk(disk, NODE, 1.0, lives[disk]) for disk in (1, 2, 3))
+    disk_generations = {disk: data.draw(st.integers(1, 3)) for disk in (1, 2, 3)}
+    listed = tuple(Disk(disk, NODE, 1.0, disk_generations[disk]) for disk in (1, 2, 3))
     configured = [Configured(Path(f"/{disk}"), 1.0) for disk in order]
     claims = [Claim() if disk in empty else Claim(disk, True, True, listed) for disk in order]
     membership = judge(NODE, configured, claims)
     assert membership.listed == listed and membership.fresh == empty and sorted(membership.disks) == [1, 2, 3]
     for disk, found in zip(order, membership.disks, strict=True):
         assert found == disk or disk in empty
-    taken_out = {disk.disk for was, disk in zip(listed, renewed(membership), strict=True) if was.life < disk.life}
+    taken_out = {
+        disk.disk
+        for was, disk in zip(listed, renewed(membership), strict=True)
+        if was.disk_generation < disk.disk_generation
+    }
     assert taken_out == empty
 
     # one that was replaced before does not come back beside those that know of it
     old = data.draw(st.sampled_from(sorted({1, 2, 3} - empty)))
     if len(empty) < 2:
-        newer = tuple(Disk(disk, NODE, 1.0, lives[disk] + (disk == old)) for disk in (1, 2, 3))
+        newer = tuple(Disk(disk, NODE, 1.0, disk_generations[disk] + (disk == old)) for disk in (1, 2, 3))
         known = [
             claim if disk == old or disk in empty else Claim(disk, True, True, newer)
             for disk, claim in zip(order, claims, strict=True)
@@ -244,7 +255,7 @@ def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_
 def test_a_list_is_kept_as_it_was_written(tmp_path: Path) -> None:
     before = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     listed = (Disk(1, NODE, 0.5, 2), Disk(2, NODE, 3.0))
-    before.be(2, listed, is_settled=False)
+    before.be(2, listed, is_finalized=False)
     before.engine.close()
     store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     assert store.claim() == Claim(2, False, False, listed)

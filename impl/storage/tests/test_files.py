@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
-from impl.storage.engine import Batch, Engine, Put, RottenRows
+from impl.storage.engine import Batch, CorruptRows, Engine, Put
 from impl.storage.engines import ENGINES, Opening, move_aside, open_engine
 from impl.storage.files import PENDING_MAX, key_of, name_of
 from impl.storage.memory import Budget
@@ -34,7 +34,7 @@ def register(round: int) -> Register:
 
 
 def put(round: int, path: str = CAT) -> Batch:
-    return Batch(puts=[Put(path, 1, register(round))], numbers={"life": 1})
+    return Batch(puts=[Put(path, 1, register(round))], numbers={"disk_generation": 1})
 
 
 def record(directory: Path, key: str = f"registers/{CAT}") -> Path:
@@ -97,7 +97,7 @@ def test_a_file_that_changes_under_a_running_engine_is_a_rotten_row(tmp_path: Pa
         disk.unreadable.add(file)
     else:
         file.write_bytes(contents[0] if harm == "put back" else contents[1].replace(b"meow", b"woof"))
-    with pytest.raises(RottenRows) as found:
+    with pytest.raises(CorruptRows) as found:
         engine.read_all([CAT])
     assert [(row.path, row.accepted) for row in found.value.rows] == [(CAT, Ballot(2, "n1"))]
 
@@ -118,7 +118,7 @@ def test_a_register_that_was_edited_between_starts_is_lost_alone_until_it_is_wri
     record(tmp_path).write_bytes(b"edited")
     engine = files(tmp_path)
     assert engine.read_all(["dog"]) == {"dog": register(1)}
-    with pytest.raises(RottenRows):
+    with pytest.raises(CorruptRows):
         engine.read_all([CAT])
     engine.commit(put(2))
     engine.close()

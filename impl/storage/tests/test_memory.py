@@ -7,7 +7,7 @@ import pytest
 
 from impl.environment import RealDisk
 from impl.errors import DiskFull
-from impl.model import VIRGIN
+from impl.model import UNPROMISED
 from impl.storage.engines import Opening, open_engine
 from impl.storage.interface import Store
 from impl.storage.layout import Layout
@@ -24,7 +24,7 @@ def test_a_restarted_node_has_lost_its_disk_and_still_counts_its_starts(tmp_path
         await store.apply("p", slot("p"), accepting("p", 1))
 
     async def read(store: Store) -> None:
-        assert store.incarnation == 2 and await store.read("p") == VIRGIN
+        assert store.incarnation == 2 and await store.read("p") == UNPROMISED
 
     play(lambda directory, cache_bytes: one_disk("memory", directory, cache_bytes), tmp_path, write, read)
     again = one_disk("memory", tmp_path, 0)

@@ -42,7 +42,9 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
     assert database.read_state(connection).number("incarnation") == 7
     assert database.read_state(connection).number("rounds") == 3000
     state = database.read_state(connection)
-    assert (state.number(disk_generations.LIFE), state.lives) == (1, {}), "it was started, so it has lived"
+    assert (state.number(disk_generations.DISK_GENERATION), state.disk_generations) == (1, {}), (
+        "it was started, so it has lived"
+    )
     assert list(database.read_events(connection)) == [(1, b'{"event":"Accept"}'), (2, b'{"event":"Prepare"}')]
 
 
@@ -88,7 +90,7 @@ def test_an_older_database_whose_node_never_started_has_no_life_yet(tmp_path: Pa
     old.execute("DELETE FROM node")
     old.close()
     connection = database.open_database(tmp_path / "registers.db")
-    assert database.read_state(connection).number(disk_generations.LIFE) == 0
+    assert database.read_state(connection).number(disk_generations.DISK_GENERATION) == 0
 
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12)

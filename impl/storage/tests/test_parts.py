@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.environment import RealDisk
-from impl.errors import BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.blocks import BLOCK_BYTES, covering
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore
@@ -64,17 +64,17 @@ def test_a_rotten_part_is_never_served_and_moved_aside_and_can_be_written_anew(t
     async def story() -> None:
         parts = parts_of(tmp_path)
         await parts.put(SLOT, DIGEST, [PART])
-        rotten = {"a bit flipped": bytes([PART[0] ^ 1]) + PART[1:], "cut short": PART[:-1], "longer": PART + b"x"}[rot]
-        file_of(tmp_path).write_bytes(rotten)
-        with pytest.raises(BadBytes):
+        corrupt = {"a bit flipped": bytes([PART[0] ^ 1]) + PART[1:], "cut short": PART[:-1], "longer": PART + b"x"}[rot]
+        file_of(tmp_path).write_bytes(corrupt)
+        with pytest.raises(ChecksumMismatch):
             await parts.get(SLOT, DIGEST)
-        assert (tmp_path / "rotten" / DIGEST).read_bytes() == rotten
+        assert (tmp_path / "corrupt" / DIGEST).read_bytes() == corrupt
         with pytest.raises(NeverWritten):
             await parts.get(SLOT, DIGEST)
         assert not await parts.put(SLOT, DIGEST, [PART])
         assert await parts.get(SLOT, DIGEST) == PART
         counted = {family.name: family.samples[0].value for family in parts.collect()}
-        assert counted["amberio_parts_rotten"] == 1
+        assert counted["amberio_parts_corrupt"] == 1
 
     asyncio.run(story())
 
@@ -140,7 +140,7 @@ def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, numbe
 def test_a_part_that_is_here_needs_no_room(tmp_path: Path) -> None:
     async def story() -> None:
         await parts_of(tmp_path).put(SLOT, DIGEST, [PART])
-        parts = PartStore(Layout(tmp_path), RealDisk(), has_room=lambda _: False)
+        parts = PartStore(Layout(tmp_path), RealDisk(), has_free_space=lambda _: False)
         assert await parts.put(SLOT, DIGEST, [PART]), "a retry on a disk that has filled up since"
         with pytest.raises(DiskFull):
             await parts.put(SLOT + 1, DIGEST, [PART])

@@ -12,10 +12,10 @@ import pytest
 
 from impl import metrics
 from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
-from impl.model import VIRGIN
+from impl.model import UNPROMISED
 from impl.protocol import events
 from impl.storage import commits
-from impl.storage import disk_generations as lives
+from impl.storage import disk_generations as disk_generations
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing
@@ -39,7 +39,7 @@ def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
             assert (await refused).register == (await second).register == await store.read("a")
             assert not (await refused).taken
             # a read of nothing may be answered with nothing, or with what is durable by then
-            assert await cold_read in (VIRGIN, (await cold).register)
+            assert await cold_read in (UNPROMISED, (await cold).register)
 
     asyncio.run(story())
 
@@ -70,7 +70,7 @@ def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) ->
             with disk_stalled(tmp_path):
                 step = asyncio.ensure_future(store.apply("a", 1, accepting("a", 1)))
                 await until(lambda: store.queued[0])
-                assert tracer.touched == [("a", VIRGIN)] and not tracer.durable
+                assert tracer.touched == [("a", UNPROMISED)] and not tracer.durable
             assert (await step).taken
 
     asyncio.run(story())
@@ -187,11 +187,11 @@ def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_eve
             is_decided.wait(WAIT_S)
             raise DiskFull("no room")
 
-        monkeypatch.setattr(lives, "catch_up", refuse)
+        monkeypatch.setattr(disk_generations, "catch_up", refuse)
         async with opened(tmp_path, tracer) as store:
             await store.read("p")  # so that its step is decided at once
             back = events.Back(read="q", counted=(), slots=(1,), total_slots=2)
-            catching_up = asyncio.create_task(store.caught_up({1: VIRGIN}, back))
+            catching_up = asyncio.create_task(store.caught_up({1: UNPROMISED}, back))
             await asyncio.sleep(0)
             step = asyncio.create_task(store.apply("p", 0, accepting("p", 1)))
             await asyncio.sleep(0)

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from impl.model import Ballot, Register, Version
 from impl.storage import packed
-from impl.storage.engine import RottenRows
+from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import database, scans
 from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import head
@@ -157,7 +157,7 @@ def test_a_page_with_a_rotten_entry_is_not_packed(change: str) -> None:
     if change.startswith("summary"):
         assert summaries_in(connection) is None, "its head is still there"
     else:
-        with pytest.raises(RottenRows):
+        with pytest.raises(CorruptRows):
             summaries_in(connection)
 
 

@@ -19,7 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from impl.errors import (
     AmberioError,
-    BadBytes,
+    ChecksumMismatch,
     ConfigError,
     DigestMismatch,
     DiskFailed,
@@ -147,7 +147,7 @@ class StorageMachine(RuleBasedStateMachine):
     @rule(key=keys)
     def get_a_part(self, key: Part) -> None:
         whole = self.kept_parts.is_whole.get(key)
-        assert self.part(key) == (PARTS[key] if whole else NeverWritten if whole is None else BadBytes)
+        assert self.part(key) == (PARTS[key] if whole else NeverWritten if whole is None else ChecksumMismatch)
         if not whole:
             assert self.part(key) == NeverWritten, "what has rotted is moved aside"
             self.kept_parts.is_whole.pop(key, None)
@@ -313,7 +313,7 @@ class StorageMachine(RuleBasedStateMachine):
         """A part that nobody was told of is there whole, or as it was before."""
         if key is None or self.kept_parts.is_whole.get(key):
             return
-        before = BadBytes if key in self.kept_parts.is_whole else NeverWritten
+        before = ChecksumMismatch if key in self.kept_parts.is_whole else NeverWritten
         found = self.part(key)
         assert found in (PARTS[key], before)
         self.kept_parts.is_whole.pop(key, None)

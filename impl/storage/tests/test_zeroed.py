@@ -12,14 +12,14 @@ import pytest
 from impl.environment import RealDisk
 from impl.errors import AmberioError
 from impl.model import Ballot, Register, vacant
-from impl.storage.engine import Batch, Engine, RottenPages, RottenRow
+from impl.storage.engine import Batch, CorruptPages, CorruptRow, Engine
 from impl.storage.files import Files
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
 from impl.storage.tests.rig import accepting, opened
-from impl.storage.tests.test_rotten_pages import scrub
+from impl.storage.tests.test_corrupt_pages import scrub
 
 BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
 BODIES |= {f"{number:02}" + "/long" * 40: b"small" for number in range(24)}
@@ -53,7 +53,7 @@ def passes_scrub(engine: Engine) -> bool:
         return False
     if engine.needs_structure_check and not engine.check_structure(lambda: False):
         return False
-    return not any(isinstance(row, RottenRow) for row in engine.page("", 1000, with_bodies=True))
+    return not any(isinstance(row, CorruptRow) for row in engine.page("", 1000, with_bodies=True))
 
 
 def pages_of(file: Path, condition: str) -> set[int]:
@@ -109,7 +109,7 @@ def test_the_own_records_of_the_engine_files_are_checked_and_written_again(
     tmp_path: Path, record: str, damage: Callable[[bytes], bytes]
 ) -> None:
     with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as engine:
-        engine.commit(Batch(numbers={"life": 1}, floors={3: Register(Ballot(1, "n1"), head=vacant(4))}))
+        engine.commit(Batch(numbers={"disk_generation": 1}, floors={3: Register(Ballot(1, "n1"), head=vacant(4))}))
         engine.checkpoint()
         assert passes_scrub(engine)
         file = tmp_path / "records" / f"{record}.rec"
@@ -124,7 +124,7 @@ def test_rows_that_were_read_before_are_verified_from_the_file(intact: Path, tmp
     with closing(Sqlite(file := Path(shutil.copy(intact, tmp_path)))) as engine, closing(engine.open_view()) as view:
         assert len(view.page("", 1000, with_bodies=True)) == len(BODIES)
         file.write_bytes(intact.read_bytes().replace(b"small", b"SMALL"))
-        with pytest.raises(RottenPages):
+        with pytest.raises(CorruptPages):
             view.page("", 1000, with_bodies=True)
 
 

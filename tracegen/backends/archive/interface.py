@@ -113,7 +113,7 @@ class ArchiveBehind(Protocol):
     def end_hanging_requests(self, node: str) -> None:
         """A fault is over: break the connections on which the node waits for an answer that will never come."""
 
-    async def try_way(self, node: str, patience_s: float) -> Crossing:
+    async def try_way(self, node: str, timeout_s: float) -> Crossing:
         """Send a small list request, as the node would."""
         ...
 

@@ -18,7 +18,7 @@ from tracegen.backends.proxy import HOST, reset
 
 REQUEST_BYTES_MAX: Final = 128 * 1024 * 1024
 """Far more than a node sends at once: it uploads in parts."""
-ANSWER_S: Final = 60.0
+RESPONSE_S: Final = 60.0
 FASTEST_LATE: Final = 0.3
 """A late request is delayed by at least this share of `late_s`."""
 WRITES: Final = ("PUT", "POST", "DELETE")
@@ -71,17 +71,17 @@ class Request:
 class ArchiveProxy:
     """Listens at the address that a node has for its archive: `address`, set by `open`.
 
-    `archive` is the real address. Requests signed more than `request_life_s` ago are refused, as S3 does after 15
+    `archive` is the real address. Requests signed more than `request_lifetime_s` ago are refused, as S3 does after 15
     minutes. `late` counts the requests that are held back now.
     """
 
-    def __init__(self, node: str, archive: tuple[str, int], way: Way, request_life_s: float, seed: str) -> None:
+    def __init__(self, node: str, archive: tuple[str, int], way: Way, request_lifetime_s: float, seed: str) -> None:
         self.node = node
         self.way = way
         self.late = 0
         self.address = ("", 0)
         self._archive = archive
-        self._life_s = request_life_s
+        self._lifetime_s = request_lifetime_s
         self._draw = random.Random(f"{seed}/archive/{node}")
         self._server: asyncio.Server | None = None
         self._clients: set[_Client] = set()
@@ -125,11 +125,11 @@ class ArchiveProxy:
 
     def take(self, request: Request, client: "_Client") -> None:
         """Start to process a request, subject to the current faults."""
-        task = asyncio.get_running_loop().create_task(self._carry_out(request, client))
+        task = asyncio.get_running_loop().create_task(self._execute(request, client))
         self._working.add(task)
         task.add_done_callback(self._working.discard)
 
-    async def _carry_out(self, request: Request, client: "_Client") -> None:
+    async def _execute(self, request: Request, client: "_Client") -> None:
         faults = self.way.faults
         fate, is_half = self._draw_fate(request), self._draw.random() < 0.5
         if faults.slow_s:
@@ -183,11 +183,11 @@ class ArchiveProxy:
             (faults.lose, "lose"),
             (faults.late if request.is_write else 0.0, "late"),
         )
-        chance = self._draw.random()
+        rng = self._draw.random()
         for share, fate in shares:
-            if chance < share:
+            if rng < share:
                 return fate
-            chance -= share
+            rng -= share
         return None
 
     def _is_kept_away(self, client: "_Client") -> bool:
@@ -204,11 +204,11 @@ class ArchiveProxy:
     async def _ask(self, request: Request) -> bytes:
         """Forward the request to the archive. Returns the answer's bytes, for a connection that stays open."""
         signed_at = request.signed_at
-        if signed_at is not None and (datetime.now(UTC) - signed_at).total_seconds() > self._life_s:
+        if signed_at is not None and (datetime.now(UTC) - signed_at).total_seconds() > self._lifetime_s:
             self.way.done["refused as old"] += 1
             return _failure(request, 403, "RequestTimeTooSkewed", "the request is too old")
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 reader, writer = await asyncio.open_connection(*self._archive)
                 try:
                     writer.write(request.forwarded())

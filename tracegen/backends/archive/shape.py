@@ -15,7 +15,7 @@ MODES: Final = ("none", "write_through", "write_back")
 BYTES_MAX: Final = 2**50
 RULES_MAX: Final = 64
 HOLDS_MAX: Final = 1000
-REQUEST_LIFE_S_MAX: Final = 900.0
+REQUEST_LIFETIME_S_MAX: Final = 900.0
 """S3 accepts a request for this long after it was signed."""
 REFUSED_AGAIN_S: Final = 2.0
 """How soon nodes retry what the archive refused. The audit at the end of a run waits for it."""
@@ -44,7 +44,7 @@ class ArchiveShape:
 
     - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
     - `evict_above_bytes`: the size of a node's parts above which it evicts some. 0: the server's default.
-    - `request_life_s`: how long after it was sent a request can still take effect. The nodes are configured with it,
+    - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
       and the archive refuses older requests, as S3 does by their signature.
     - `holds`: how many keys have an object in the archive from before the cluster, which then imports them.
     - `settings`: further options for the section `archive` of the nodes' configuration, passed on unchanged.
@@ -55,7 +55,7 @@ class ArchiveShape:
     rules: tuple[ModeRule, ...] = ()
     lag_bytes_max: int = 0
     evict_above_bytes: int = 0
-    request_life_s: float = 5.0
+    request_lifetime_s: float = 5.0
     holds: int = 0
     settings: Mapping[str, Knob] = field(default_factory=dict)
 
@@ -77,7 +77,7 @@ class ArchiveShape:
             config["lag_bytes_max"] = self.lag_bytes_max
         if self.evict_above_bytes:
             config["evict_above_bytes"] = self.evict_above_bytes
-        times = {"request_life_s": self.request_life_s, "refused_again_s": REFUSED_AGAIN_S}
+        times = {"request_lifetime_s": self.request_lifetime_s, "refused_again_s": REFUSED_AGAIN_S}
         return config | times | dict(self.settings)
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
@@ -111,7 +111,7 @@ def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
         rules=rules,
         lag_bytes_max=reader.integer("lag_bytes_max", usual.lag_bytes_max, 0, BYTES_MAX),
         evict_above_bytes=reader.integer("evict_above_bytes", usual.evict_above_bytes, 0, BYTES_MAX),
-        request_life_s=reader.number("request_life_s", usual.request_life_s, 0.1, REQUEST_LIFE_S_MAX),
+        request_lifetime_s=reader.number("request_lifetime_s", usual.request_lifetime_s, 0.1, REQUEST_LIFETIME_S_MAX),
         holds=reader.integer("holds", usual.holds, 0, HOLDS_MAX),
         settings=_settings(reader.table("settings")),
     )
@@ -129,7 +129,7 @@ def _rule(reader: TableReader, key_prefix: str) -> ModeRule:
 
 
 _NAME: Final = re.compile("[a-z][a-z0-9_]*")
-_FIELDS: Final = ("mode", "rules", "lag_bytes_max", "evict_above_bytes", "request_life_s", "holds")
+_FIELDS: Final = ("mode", "rules", "lag_bytes_max", "evict_above_bytes", "request_lifetime_s", "holds")
 
 
 def _settings(reader: TableReader) -> dict[str, Knob]:

@@ -56,7 +56,7 @@ class _Removed:
 _Change = _Made | _Renamed | _Removed
 
 
-class Platter:
+class BackingStore:
     """A directory as a disk. Thread-safe. Paths are absolute, below `root`.
 
     `aside` is a directory on the same file system, for removed files that may come back.

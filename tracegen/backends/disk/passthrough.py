@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from tracegen.backends.disk.backing_store import Platter
+from tracegen.backends.disk.backing_store import BackingStore
 from tracegen.backends.disk.throttle import Throttle, throttle_of
 
 _DETACH: Final = 2
@@ -36,7 +36,7 @@ except (ImportError, OSError) as error:  # OSError: no libfuse
 
 
 class Below(Protocol):
-    """The storage below the mount; see `Platter`."""
+    """The storage below the mount; see `BackingStore`."""
 
     @property
     def root(self) -> Path: ...
@@ -55,12 +55,12 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
     use_ns = True
 
-    def __init__(self, platter: Below, throttle: Throttle | None = None) -> None:
-        self._platter = platter
+    def __init__(self, backing_store: Below, throttle: Throttle | None = None) -> None:
+        self._backing_store = backing_store
         self._throttle = throttle or Throttle()
 
     def _at(self, path: str) -> Path:
-        return self._platter.root / path.lstrip("/")
+        return self._backing_store.root / path.lstrip("/")
 
     # -- what is there
 
@@ -74,7 +74,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
         return [".", "..", *os.listdir(self._at(path))]  # noqa: PTH208
 
     def statfs(self, path: str) -> dict[str, int]:
-        found = os.statvfs(self._platter.root)
+        found = os.statvfs(self._backing_store.root)
         return {name: getattr(found, name) for name in _DISK_FIELDS}
 
     def access(self, path: str, amode: int) -> int:
@@ -86,7 +86,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
     def create(self, path: str, mode: int, fi: Any = None) -> int:
         handle = os.open(self._at(path), os.O_RDWR | os.O_CREAT, mode)
-        self._platter.made(self._at(path))
+        self._backing_store.made(self._at(path))
         return handle
 
     def open(self, path: str, flags: int) -> int:
@@ -94,18 +94,18 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
         return os.open(self._at(path), os.O_RDWR)
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
-        if os.fstat(fh).st_mode & stat.S_ISVTX:  # see Platter.spoil
+        if os.fstat(fh).st_mode & stat.S_ISVTX:  # see BackingStore.spoil
             raise mfusepy.FuseOSError(errno.EIO)
         return os.pread(fh, size, offset)
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
         self._throttle.before_write(len(data))
-        return self._platter.write(fh, data, offset)
+        return self._backing_store.write(fh, data, offset)
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> int:
         handle = fh or os.open(self._at(path), os.O_RDWR)
         try:
-            self._platter.truncate(handle, length)
+            self._backing_store.truncate(handle, length)
         finally:
             if not fh:
                 os.close(handle)
@@ -113,7 +113,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
     def fsync(self, path: str, datasync: int, fh: int) -> int:
         self._throttle.wait()
-        self._platter.sync(fh, self._at(path))
+        self._backing_store.sync(fh, self._at(path))
         return 0
 
     def release(self, path: str, fh: int) -> int:
@@ -124,29 +124,29 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
     def mkdir(self, path: str, mode: int) -> int:
         self._at(path).mkdir(mode)
-        self._platter.made(self._at(path))
+        self._backing_store.made(self._at(path))
         return 0
 
     def link(self, target: str, source: str) -> int:
         """`target` is the new name."""
         os.link(self._at(source), self._at(target))
-        self._platter.made(self._at(target))
+        self._backing_store.made(self._at(target))
         return 0
 
     def rmdir(self, path: str) -> int:
-        self._platter.rmdir(self._at(path))
+        self._backing_store.rmdir(self._at(path))
         return 0
 
     def rename(self, old: str, new: str) -> int:
-        self._platter.rename(self._at(old), self._at(new))
+        self._backing_store.rename(self._at(old), self._at(new))
         return 0
 
     def unlink(self, path: str) -> int:
-        self._platter.unlink(self._at(path))
+        self._backing_store.unlink(self._at(path))
         return 0
 
     def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
-        self._platter.sync_directory(self._at(path))
+        self._backing_store.sync_directory(self._at(path))
         return 0
 
     def chmod(self, path: str, mode: int) -> int:
@@ -166,10 +166,10 @@ def main() -> None:
     """Serve until the input ends."""
     *paths, write_back_s = sys.argv[1:]
     directory, mountpoint = map(Path, paths)
-    platter = Platter(directory, directory.with_name(directory.name + ".aside"))
-    threading.Thread(target=_obey, args=(platter, mountpoint), daemon=True).start()
-    threading.Thread(target=_write_back, args=(platter, float(write_back_s)), daemon=True).start()
-    serve(Passthrough(platter, throttle_of(directory)), mountpoint)
+    backing_store = BackingStore(directory, directory.with_name(directory.name + ".aside"))
+    threading.Thread(target=_obey, args=(backing_store, mountpoint), daemon=True).start()
+    threading.Thread(target=_write_back, args=(backing_store, float(write_back_s)), daemon=True).start()
+    serve(Passthrough(backing_store, throttle_of(directory)), mountpoint)
 
 
 def serve(operations: Passthrough, mountpoint: Path) -> None:
@@ -181,22 +181,22 @@ def serve(operations: Passthrough, mountpoint: Path) -> None:
     mfusepy.FUSE(operations, str(mountpoint), foreground=True, nothreads=True, fsname="amberio", **options)
 
 
-def _obey(platter: Platter, mountpoint: Path) -> None:
+def _obey(backing_store: BackingStore, mountpoint: Path) -> None:
     for line in sys.stdin:
         match line.split():
             case ["hold"]:
-                platter.hold()
+                backing_store.hold()
             case ["cut"]:
-                print(platter.cut(), flush=True)
+                print(backing_store.cut(), flush=True)
             case ["spoil", pattern]:
-                print(int(platter.spoil(pattern) is not None), flush=True)
+                print(int(backing_store.spoil(pattern) is not None), flush=True)
     unmount(mountpoint)
 
 
-def _write_back(platter: Platter, every_s: float) -> None:
+def _write_back(backing_store: BackingStore, every_s: float) -> None:
     while True:
         time.sleep(every_s)
-        platter.write_back()
+        backing_store.write_back()
 
 
 def unmount(mountpoint: Path) -> None:

@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 
 PASSTHROUGH: Final = "tracegen.backends.disk.passthrough"
 WRITE_BACK_S: Final = 1.0
 """How often all data is written back. A kernel does this, too, but less often."""
 MOUNTED_S: Final = 20.0
-ANSWER_S: Final = 60.0
+RESPONSE_S: Final = 60.0
 ENDS_S: Final = 10.0
 POLL_S: Final = 0.01
 NEMESES: Final = frozenset({"power_cut", "bad_sectors"})
@@ -24,28 +24,29 @@ PARTS: Final = "parts/" + "[0-9a-f]" * 64
 
 
 class MountedDisk:
-    """A FUSE disk, mounted at `mountpoint`; its files are stored in `platter`.
+    """A FUSE disk, mounted at `mountpoint`; its files are stored in `backing_store`.
 
     `module` runs in a process, with both paths and `arguments`. It unmounts the disk and ends when its input ends.
     """
 
-    def __init__(self, module: str, platter: Path, mountpoint: Path, log: Path, arguments: Sequence[str]) -> None:
+    def __init__(self, module: str, backing_store: Path, mountpoint: Path, log: Path, arguments: Sequence[str]) -> None:
         self._module = module
         self._arguments = arguments
-        self._platter = platter.absolute()  # libfuse changes the directory of its process
+        self._backing_store = backing_store.absolute()  # libfuse changes the directory of its process
         self._mountpoint = mountpoint.absolute()
         self._log = log
         self._process: asyncio.subprocess.Process | None = None
 
     async def mount(self, owner: tuple[int, int] | None = None) -> None:
         """Mount the disk. Raises HarnessError with the last line of its log if that fails."""
-        for directory in (self._platter, self._mountpoint):
+        for directory in (self._backing_store, self._mountpoint):
             directory.mkdir(parents=True, exist_ok=True)
         if owner is not None:
-            os.chown(self._platter, *owner)
+            os.chown(self._backing_store, *owner)
         with self._log.open("ab") as log:
             self._process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", self._module, str(self._platter), str(self._mountpoint), *self._arguments),
+                *(sys.executable, "-m", self._module),
+                *(str(self._backing_store), str(self._mountpoint), *self._arguments),
                 stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=log,
                 start_new_session=True,
             )  # fmt: skip
@@ -75,8 +76,8 @@ class MountedDisk:
 class PoweredDisk(MountedDisk):
     """One node's disk, of which only durable data survives a power cut, and which may have bad sectors."""
 
-    def __init__(self, platter: Path, mountpoint: Path, log: Path, write_back_s: float = WRITE_BACK_S) -> None:
-        super().__init__(PASSTHROUGH, platter, mountpoint, log, (str(write_back_s),))
+    def __init__(self, backing_store: Path, mountpoint: Path, log: Path, write_back_s: float = WRITE_BACK_S) -> None:
+        super().__init__(PASSTHROUGH, backing_store, mountpoint, log, (str(write_back_s),))
 
     def hold(self) -> None:
         """The power is about to be cut: suspend write-back, so that only synced data is durable."""
@@ -94,7 +95,7 @@ class PoweredDisk(MountedDisk):
         process = self._send(command)
         assert process.stdout is not None
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 return int(await process.stdout.readline())
         except (ValueError, TimeoutError, ConnectionError) as error:
             raise HarnessError(f"the disk at {self._mountpoint} does not obey {command!r}: {error!r}") from error
@@ -106,6 +107,6 @@ class PoweredDisk(MountedDisk):
         return self._process
 
 
-def powered_disk(places: RunPlaces, node: str) -> PoweredDisk:
+def powered_disk(run_paths: RunPaths, node: str) -> PoweredDisk:
     """The disk of a run's node, mounted at its usual path."""
-    return PoweredDisk(places.platters / node, places.disks / node, places.log(f"{node}-disk"))
+    return PoweredDisk(run_paths.platters / node, run_paths.disks / node, run_paths.log(f"{node}-disk"))

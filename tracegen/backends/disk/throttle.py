@@ -15,16 +15,16 @@ class Throttle(ctypes.Structure):
     _fields_ = (
         ("delay_s", ctypes.c_double),
         ("jitter_s", ctypes.c_double),
-        ("room_bytes", ctypes.c_int64),
+        ("free_bytes", ctypes.c_int64),
         ("slowed", ctypes.c_int64),
         ("refusals", ctypes.c_int64),
         ("delays_only_syncs", ctypes.c_bool),
         ("is_limited", ctypes.c_bool),
     )
 
-    def leave_room(self, room_bytes: int | None) -> None:
-        self.room_bytes = room_bytes or 0
-        self.is_limited = room_bytes is not None
+    def leave_free_space(self, free_bytes: int | None) -> None:
+        self.free_bytes = free_bytes or 0
+        self.is_limited = free_bytes is not None
 
     def refused(self) -> int:
         return int(self.refusals)
@@ -32,10 +32,10 @@ class Throttle(ctypes.Structure):
     def before_write(self, size_bytes: int) -> None:
         """Raises ENOSPC if there is no room. Overwriting needs room, too, as on a copy-on-write file system."""
         if self.is_limited:
-            if size_bytes > self.room_bytes:
+            if size_bytes > self.free_bytes:
                 self.refusals += 1
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            self.room_bytes -= size_bytes
+            self.free_bytes -= size_bytes
         if not self.delays_only_syncs:
             self.wait()
 
@@ -46,8 +46,8 @@ class Throttle(ctypes.Structure):
             time.sleep(self.delay_s + random.uniform(0, self.jitter_s))
 
 
-def throttle_of(platter: Path) -> Throttle:
+def throttle_of(backing_store: Path) -> Throttle:
     """The throttle of the disk whose files are in this directory; the same one in every process."""
-    with platter.with_name(platter.name + ".throttle").open("a+b") as file:
+    with backing_store.with_name(backing_store.name + ".throttle").open("a+b") as file:
         file.truncate(ctypes.sizeof(Throttle))
         return Throttle.from_buffer(mmap.mmap(file.fileno(), 0))

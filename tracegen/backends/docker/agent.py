@@ -24,7 +24,7 @@ ROWS_MAX = 12
 """The number of rows in which one call flips a bit."""
 PIECE_BYTES = 24
 PAGE_BYTES = 4096
-INDEXES = ("fresh_tombstones", "set_aside", "unsettled", "unshipped")
+INDEXES = ("fresh_tombstones", "quarantined", "unsettled", "unshipped")
 
 
 def filter_packets(disk: str, rules: list[str]) -> None:
@@ -48,19 +48,19 @@ def dropped_packets(disk: str, peer: str) -> int:
     return sum(int(words[0]) for words in lines if peer in words and "DROP" in words)
 
 
-def fill(disk: str, room_bytes: int) -> int:
+def fill(disk: str, free_bytes: int) -> int:
     """Fill the disk until this much space is free. Returns the free space in bytes."""
     with _filler(disk).open("ab") as filler:
-        wanted = filler.tell() + _room_bytes(disk) - room_bytes
+        wanted = filler.tell() + _free_bytes(disk) - free_bytes
         if wanted > filler.tell():
             os.posix_fallocate(filler.fileno(), 0, wanted)
-    return _room_bytes(disk)
+    return _free_bytes(disk)
 
 
 def unfill(disk: str) -> int:
     """Remove the file that fills the disk. Returns the free space in bytes."""
     _filler(disk).unlink(missing_ok=True)
-    return _room_bytes(disk)
+    return _free_bytes(disk)
 
 
 def refusal(disk: str, size_bytes: int) -> str:
@@ -103,7 +103,7 @@ def put_back(disk: str) -> int:
     return len(set(before.items()) ^ set(after.items()))
 
 
-def rot_rows(disk: str, seed: str, table: str) -> int:
+def corrupt_table_rows(disk: str, seed: str, table: str) -> int:
     """Flip a bit in some rows of a table, in each database on this disk. Returns how many.
 
     With those of registers, a bit flips in each listed index; with any other `table`, one in its root page.
@@ -153,13 +153,13 @@ def _pieces(connection: sqlite3.Connection, draw: random.Random) -> Iterator[byt
         yield found[:PIECE_BYTES]
 
 
-async def cross(disk: str, host: str, port: int, target: str, patience_s: float) -> list[Any]:
+async def cross(disk: str, host: str, port: int, target: str, timeout_s: float) -> list[Any]:
     """Send `GET target`. Returns answered, broken or stalled, and the time it took in milliseconds."""
     clock = asyncio.get_running_loop().time
     start_s = clock()
     result = "stalled"
     try:
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(timeout_s):
             reader, writer = await asyncio.open_connection(host, port)
             try:
                 writer.write(f"GET {target} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n".encode())
@@ -174,11 +174,11 @@ async def cross(disk: str, host: str, port: int, target: str, patience_s: float)
     return [result, (clock() - start_s) * 1000]
 
 
-async def is_reset(disk: str, host: str, port: int, patience_s: float) -> bool:
+async def is_reset(disk: str, host: str, port: int, timeout_s: float) -> bool:
     """Open a connection, send nothing, and return whether it is reset within this time."""
     reader, writer = await asyncio.open_connection(host, port)
     try:
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(timeout_s):
             return await reader.read(1) == b""
     except ConnectionResetError:
         return True
@@ -189,7 +189,7 @@ async def is_reset(disk: str, host: str, port: int, patience_s: float) -> bool:
 
 
 OF_LINKS = (filter_packets, count_packets, passed_bytes, dropped_packets, cross, is_reset)
-OF_DISKS = (fill, unfill, refusal, wipe, copy, put_back, rot_rows)
+OF_DISKS = (fill, unfill, refusal, wipe, copy, put_back, corrupt_table_rows)
 COMMANDS: dict[str, Callable[..., Any]] = {command.__name__: command for command in (*OF_LINKS, *OF_DISKS)}
 
 
@@ -218,7 +218,7 @@ def _filler(disk: str) -> Path:
     return Path(disk) / "filler-of-the-harness"
 
 
-def _room_bytes(disk: str) -> int:
+def _free_bytes(disk: str) -> int:
     found = os.statvfs(disk)
     return found.f_bavail * found.f_frsize
 

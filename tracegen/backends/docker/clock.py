@@ -12,7 +12,7 @@ LIBRARY: Final = "/opt/rig/libfaketime.so"
 LOCAL_LIBRARIES: Final = ("lib*/faketime/libfaketimeMT.so.1", "l*/*/faketime/libfaketimeMT.so.1")
 THERE: Final = "/clock"
 NAME: Final = "offset"
-ANSWER_S: Final = 1.0
+RESPONSE_S: Final = 1.0
 
 
 class NodeClock:
@@ -56,7 +56,7 @@ class NodeClock:
 async def reported_skew_ms(connection: HttpConnection, target: str) -> float | None:
     """The error of the date in a node's answer to `GET target` in ms, to the second; None if it does not answer."""
     try:
-        answer = await connection.request("GET", target, (), None, ANSWER_S)
+        answer = await connection.request("GET", target, (), None, RESPONSE_S)
     except (Lost, NotSent):
         return None
     finally:

@@ -16,11 +16,11 @@ class VolumeDisk:
         self._machine = machine
         self._refused = 0
 
-    def leave_room(self, room_bytes: int | None) -> None:
-        if room_bytes is None:
+    def leave_free_space(self, free_bytes: int | None) -> None:
+        if free_bytes is None:
             self._machine.run("unfill")
         else:
-            self._machine.run("fill", room_bytes)
+            self._machine.run("fill", free_bytes)
 
     def refused(self) -> int:
         """Tries a write at each call, so that a full disk is noticed even if the node did not write."""

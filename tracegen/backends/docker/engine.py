@@ -21,7 +21,7 @@ RUN: Final = "org.amberio.run"
 HARNESS: Final = "org.amberio.harness"
 IMAGE: Final = "org.amberio.image"
 """The label of our images, which Node.Dockerfile sets."""
-ANSWER_S: Final = 120
+RESPONSE_S: Final = 120
 """An engine under load can be slow; one that takes longer than this hangs."""
 INSTEAD: Final = "or use --backend process"
 
@@ -46,7 +46,7 @@ def connect() -> "DockerClient":
     import docker  # late: slow to import
 
     with understood():
-        client = docker.from_env(timeout=ANSWER_S)
+        client = docker.from_env(timeout=RESPONSE_S)
         client.ping()
         return client
 

@@ -42,8 +42,8 @@ class PacketFilter:
                 rules.append(f"-A OUTPUT -d {self._machines[target].host} -j DROP")
         for (source, target), share in sorted(self.lossy.items()):
             if source == node:
-                chance = f"-m statistic --mode random --probability {share:.4f}"
-                rules.append(f"-A OUTPUT -d {self._machines[target].host} {chance} -j DROP")
+                rng = f"-m statistic --mode random --probability {share:.4f}"
+                rules.append(f"-A OUTPUT -d {self._machines[target].host} {rng} -j DROP")
         for source, target in sorted(self.cut):
             if source == node:
                 rules.append(f"-A OUTPUT -d {self._machines[target].host} -p tcp --dport {NODE_PORT} {_RESET}")

@@ -21,7 +21,7 @@ AGENT: Final = package_directory("tracegen.backends.docker") / "agent.py"
 AGENT_THERE: Final = "/harness/agent.py"
 AGENT_PORT: Final = 7000
 DISK: Final = "/disk"
-ANSWER_S: Final = 20.0
+RESPONSE_S: Final = 20.0
 UP_S: Final = 20.0
 POLL_S: Final = 0.02
 
@@ -71,7 +71,7 @@ class Machine:
         end_s = clock() + UP_S
         while True:
             try:
-                self._socket = socket.create_connection((self.host, AGENT_PORT), timeout=ANSWER_S)
+                self._socket = socket.create_connection((self.host, AGENT_PORT), timeout=RESPONSE_S)
                 return
             except OSError as error:
                 if clock() > end_s:

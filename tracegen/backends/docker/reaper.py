@@ -1,7 +1,7 @@
 """Cleans up after a run whose harness has died, whatever the cause: a separate process that reads from a pipe.
 
-The harness holds the other end. `python -m tracegen.backends.docker.reaper RUN` waits for the end of its input, and then
-removes the run, unless the harness has reported that this is done.
+The harness holds the other end. `python -m tracegen.backends.docker.reaper RUN` waits for the end of its input, and
+then removes the run, unless the harness has reported that this is done.
 """
 
 import subprocess

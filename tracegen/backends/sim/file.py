@@ -9,17 +9,18 @@ SECTOR_BYTES: Final = 512
 class SimFile:
     """A file's bytes as programs read them, and how to undo each write since the last sync.
 
-    After a failed sync, programs may read data that is not on the disk: `platter` then has what is there. Otherwise it
-    is None. A part that `is_unreadable` is on a bad sector. In a database, the page at `rotten` has a wrong checksum.
+    After a failed sync, programs may read data that is not on the disk: `backing_store` then has what is there.
+    Otherwise it is None. A part that `is_unreadable` is on a bad sector. In a database, the page at `corrupt` has a
+    wrong checksum.
     """
 
-    __slots__ = ("content", "is_unreadable", "platter", "rotten", "undo")
+    __slots__ = ("backing_store", "content", "corrupt", "is_unreadable", "undo")
 
     def __init__(self) -> None:
         self.content = bytearray()
         self.is_unreadable = False
-        self.platter: bytearray | None = None
-        self.rotten = range(0)
+        self.backing_store: bytearray | None = None
+        self.corrupt = range(0)
         self.undo: list[tuple[int, bytes | bytearray, int, bytes]] = []  # offset, bytes before, size before, written
 
     def write(self, data: bytes, offset: int) -> None:
@@ -39,27 +40,27 @@ class SimFile:
         del self.content[size_bytes:]
 
     def sync(self) -> None:
-        if self.platter is not None:
+        if self.backing_store is not None:
             for offset, _, _, data in self.undo:
                 if not data:
-                    del self.platter[offset:]
+                    del self.backing_store[offset:]
                     continue
-                self.platter.extend(bytes(max(0, offset - len(self.platter))))
-                self.platter[offset : offset + len(data)] = data
+                self.backing_store.extend(bytes(max(0, offset - len(self.backing_store))))
+                self.backing_store[offset : offset + len(data)] = data
         self.undo.clear()
 
     def fail_to_sync(self, draw: random.Random) -> None:
         """The unsynced data is lost or torn, but still readable until the power fails, and treated as written."""
         seen = bytearray(self.content)
         self.lose(draw)
-        self.platter, self.content = self.content, seen
+        self.backing_store, self.content = self.content, seen
 
     def lose(self, draw: random.Random) -> None:
         """A power cut: go back to the last sync, then apply those later writes that happened to reach the platter."""
         written = self.undo
         self.undo = []
-        if self.platter is not None:
-            self.content, self.platter = self.platter, None
+        if self.backing_store is not None:
+            self.content, self.backing_store = self.backing_store, None
         else:
             self._undo(written)
         for offset, _, _, data in written:

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final, Literal
 
-Kind = Literal["late_call", "late_answer", "failed_call", "lost_answer"]
+Kind = Literal["late_call", "late_response", "failed_call", "lost_response"]
 
 
 @dataclass

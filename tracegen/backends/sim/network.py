@@ -33,7 +33,7 @@ SPLIT_EVERY: Final = 7
 """One in this many deliveries arrives in two pieces, as TCP knows no messages."""
 BODY_BYTES_MIN: Final = 10_000
 """A write of this size is taken for a piece of a part or shard."""
-RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_answer": 0.02}
+RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_response": 0.02}
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
 

@@ -15,7 +15,7 @@ from typing import BinaryIO, Final
 import apsw
 
 from impl.bodies import shard
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 from tracegen.backends.sim.file import SECTOR_BYTES, SimFile
 
 TRACE_BUFFER_BYTES: Final = 1 << 20
@@ -34,7 +34,7 @@ def is_intact(name: str, content: bytes) -> bool:
         return hashlib.sha256(content).hexdigest() == name
     try:
         shard.parse(name, content)
-    except BadBytes:
+    except ChecksumMismatch:
         return False
     return True
 
@@ -44,7 +44,7 @@ class SimDisk:
 
     def __init__(self, name: str, draw: random.Random) -> None:
         self.vfs: str | None = f"sim-{name}"
-        self.room_bytes: int | None = None
+        self.free_bytes: int | None = None
         self.reuses_space = False
         """Is space free again once its data is removed or overwritten? Not on a file system that keeps snapshots."""
         self._is_failing = False
@@ -92,9 +92,9 @@ class SimDisk:
         """Do reads and writes still succeed?"""
         return self._is_readable
 
-    def leave_room(self, room_bytes: int | None) -> None:
+    def leave_free_space(self, free_bytes: int | None) -> None:
         """Leave this much free space; None means unlimited."""
-        self.room_bytes = room_bytes
+        self.free_bytes = free_bytes
 
     def refused(self) -> int:
         """The number of calls that have failed so far."""
@@ -155,7 +155,7 @@ class SimDisk:
 
     def rot_page(self, file: Path, page: range) -> None:
         """Give a page of a database, by its place in the file, a wrong checksum until it is written again."""
-        self._files[str(file)].rotten = page
+        self._files[str(file)].corrupt = page
 
     def spoil(self) -> bool:
         """Make the newest readable part unreadable, until it is written again. False if there is none."""
@@ -176,7 +176,7 @@ class SimDisk:
         """The files with `within` in their names, and their content as a program would read it now."""
         return ((name, bytes(file.content)) for name, file in self._files.items() if within in name)
 
-    def is_rotten(self, digest: str) -> bool:
+    def is_corrupt(self, digest: str) -> bool:
         """Does the content of this part no longer match its name?"""
         kept = (file.content for name, file in self._files.items() if name.endswith(f"/{digest}"))
         return any(not is_intact(digest, bytes(content)) for content in kept)
@@ -286,18 +286,18 @@ class SimDisk:
 
     def take_room(self, size_bytes: int) -> bool:
         """Use up this much free space. Returns False if there is not enough."""
-        if self.room_bytes is None or size_bytes <= 0:
+        if self.free_bytes is None or size_bytes <= 0:
             return True
-        if size_bytes > self.room_bytes:
+        if size_bytes > self.free_bytes:
             self.refusals += 1
             return False
-        self.room_bytes -= size_bytes
+        self.free_bytes -= size_bytes
         return True
 
     def give_room(self, size_bytes: int) -> None:
         """So much data is not needed any more."""
-        if self.reuses_space and self.room_bytes is not None:
-            self.room_bytes += max(size_bytes, 0)
+        if self.reuses_space and self.free_bytes is not None:
+            self.free_bytes += max(size_bytes, 0)
 
     @property
     def is_troubled(self) -> bool:
@@ -407,8 +407,8 @@ class _VfsFile:
 
     def xRead(self, amount: int, offset: int) -> bytes:
         self._check()
-        rotten = self._file.rotten
-        if offset < rotten.stop and offset + amount > rotten.start:
+        corrupt = self._file.corrupt
+        if offset < corrupt.stop and offset + amount > corrupt.start:
             raise apsw.exception_for(apsw.SQLITE_IOERR_DATA)
         return bytes(self._file.content[offset : offset + amount])
 
@@ -419,8 +419,8 @@ class _VfsFile:
         if not self._disk.take_room(more_bytes if self._disk.reuses_space else len(data)):
             raise apsw.FullError("the simulated disk is full")
         self._file.write(bytes(data), offset)
-        if offset in self._file.rotten:
-            self._file.rotten = range(0)
+        if offset in self._file.corrupt:
+            self._file.corrupt = range(0)
 
     def xTruncate(self, newsize: int) -> None:
         if self._may_write():

@@ -22,11 +22,11 @@ from typing import Final
 
 import msgspec
 
-from tracegen.backends.choice import can_do, carry_out_on
+from tracegen.backends.choice import can_do, execute_on
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
@@ -39,7 +39,7 @@ CRASH: Final = "crash"
 FILES_CRASH: Final = "crash of the engine files"
 LOG_CRASH: Final = "crash of the log tier"
 MIGRATION: Final = "crash in a migration"
-ROT: Final = "rotten pages"
+ROT: Final = "corrupt pages"
 _CRASHED: Final = {CRASH: "sqlite", FILES_CRASH: "files", LOG_CRASH: "log-tier", MIGRATION: "sqlite"}
 """The engine of each crash test."""
 LOG_TIER: Final = "the log tier"
@@ -170,13 +170,13 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
 
 
 def _on_real_nodes(attempt: Attempt, changes: Sequence[Change], keep: Path) -> Sequence[str]:
-    file, places = keep / "mutant.toml", RunPlaces(keep / "run")
+    file, run_paths = keep / "mutant.toml", RunPaths(keep / "run")
     write_mutant(changes, file)
     os.environ[probes.REPORTS] = str(keep)
     scenario, mutants = scenarios.find(attempt.scenario), [str(file)] if changes else []
-    report = asyncio.run(carry_out_on("process", scenario, attempt.seed, places, mutants=mutants))
+    report = asyncio.run(execute_on("process", scenario, attempt.seed, run_paths, mutants=mutants))
     probes.hits.update(probes.reported(keep))
-    return [f"{finding.by}: {finding.text}" for finding in look(places, report).found]
+    return [f"{finding.by}: {finding.text}" for finding in look(run_paths, report).found]
 
 
 def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
@@ -185,7 +185,7 @@ def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
     if attempt.scenario == ROT:
         return _rot(attempt)
     if attempt.scenario == LOG_TIER:
-        return log_tier_command.try_seed(attempt.seed, RunPlaces(keep / "run")).found
+        return log_tier_command.try_seed(attempt.seed, RunPaths(keep / "run")).found
     if attempt.scenario == STORE:
         return store_command.try_seeds(range(attempt.seed, attempt.seed + STORE_SEEDS.step))[-1].found
     if attempt.scenario.startswith(INCIDENT):

@@ -27,10 +27,10 @@ UNREACHABLE: Final[dict[Branch, str]] = {
 }
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
 
-OF_THE_ARCHIVE: Final = frozenset(("Look", "Ship", "Shipped", "Confirm", "Settle", "Doubt", "Evict", "Answer"))
+OF_THE_ARCHIVE: Final = frozenset(("Probe", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond"))
 """The actions of Tiering.tla, which only runs with an archive have."""
 
-WITH_AN_ARCHIVE: Final = frozenset({("Collect", "was_settled=true")})
+WITH_AN_ARCHIVE: Final = frozenset({("Collect", "was_finalized=true")})
 """Branches of other actions that only runs with an archive have."""
 
 

@@ -37,7 +37,7 @@ class Guide:
 
     def __init__(self, draw: Draw, name: str = "guide") -> None:
         self._draw = draw
-        self._chance = random.Random(f"{name}/guide")
+        self._rng = random.Random(f"{name}/guide")
         self._known: list[Known] = []
         self._counts: Counter[Reached] = Counter()
         self._tries: Counter[Variation] = Counter()
@@ -50,19 +50,19 @@ class Guide:
 
     def next(self, seed: int) -> Scenario:
         """The scenario for the run with this seed."""
-        if len(self._used) < FRESH_FIRST or not self._known or self._chance.random() < FRESH_SHARE:
+        if len(self._used) < FRESH_FIRST or not self._known or self._rng.random() < FRESH_SHARE:
             self._used[seed] = ()
             return self._draw(seed)
-        known = self._chance.choices(self._known, [self._worth(each) for each in self._known])[0]
+        known = self._rng.choices(self._known, [self._worth(each) for each in self._known])[0]
         known.varied += 1
         ways = tuple(
-            self._chance.choices(VARIATIONS, [self._promise(way) for way in VARIATIONS])[0]
-            for _ in range(self._chance.randint(1, CHAIN_MAX))
+            self._rng.choices(VARIATIONS, [self._promise(way) for way in VARIATIONS])[0]
+            for _ in range(self._rng.randint(1, CHAIN_MAX))
         )
         self._used[seed] = ways
         varied = known.scenario
         for way in ways:
-            varied = way(self._chance, varied, self._draw(seed))
+            varied = way(self._rng, varied, self._draw(seed))
         return replace(
             varied, name=f"swarm-{seed}", says=f"What seed {seed} makes of {known.scenario.name}.", seed=seed
         )

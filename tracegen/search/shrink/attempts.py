@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
 from tracegen.systems.amberio.watch.findings import Finding, look
@@ -81,13 +81,13 @@ class Attempts:
         self._seeds = [*failing, *(seed for seed in seeds if seed not in failing)][:enough]
 
     def findings(
-        self, scenario: Scenario, places: RunPlaces | None = None, *, unbroken: bool = False
+        self, scenario: Scenario, run_paths: RunPaths | None = None, *, unbroken: bool = False
     ) -> tuple[Finding, ...]:
-        """All findings of a run of this scenario, with its seed. The run is kept if `places` is given.
+        """All findings of a run of this scenario, with its seed. The run is kept if `run_paths` is given.
 
         `unbroken`: simulate it without the mutants.
         """
-        used = places or RunPlaces(self.root / "run")
+        used = run_paths or RunPaths(self.root / "run")
         shutil.rmtree(used.root, ignore_errors=True)
         self.runs += 1
         from tracegen.systems.amberio.sim.session import (

@@ -8,9 +8,9 @@ import typer
 
 from checker.progress import Progress
 from checker.terminal import echo
-from tracegen.backends.choice import carry_out_on
+from tracegen.backends.choice import execute_on
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner import summary
 from tracegen.runner.checking import ACCEPTED, UNCHECKED, verify
 from tracegen.search.shrink.recorded import Trusted, require_trusted
@@ -38,15 +38,15 @@ def shrink_command(
              tracegen shrink runs/sim-17
     """
     try:
-        places = RunPlaces(run)
-        require_trusted(places, trusted or ())
+        run_paths = RunPaths(run)
+        require_trusted(run_paths, trusted or ())
         with Progress("shrinking") as progress:
-            shrunk = shrink(places, seconds, progress.notify)
-        file = out or places.shrunk
+            shrunk = shrink(run_paths, seconds, progress.notify)
+        file = out or run_paths.shrunk
         write(shrunk, file)
         echo("\n".join(summary_of(shrunk, file)))
         if check:
-            raise typer.Exit(_confirm(shrunk, RunPlaces(run / AGAIN)))
+            raise typer.Exit(_confirm(shrunk, RunPaths(run / AGAIN)))
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(UNCHECKED) from None
@@ -64,15 +64,15 @@ def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
     ]
 
 
-def _confirm(shrunk: Shrunk, places: RunPlaces) -> int:
+def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
     """Run the small scenario once more, for TLC. Returns the exit code."""
-    if places.root.exists():
-        raise HarnessError(f"{places.root}: there is something already; remove it, or use --no-check")
+    if run_paths.root.exists():
+        raise HarnessError(f"{run_paths.root}: there is something already; remove it, or use --no-check")
     small = shrunk.scenario
 
     async def again() -> int:
-        await carry_out_on("sim", small, small.seed, places, mutants=shrunk.mutants)
-        checked = await verify(places)
+        await execute_on("sim", small, small.seed, run_paths, mutants=shrunk.mutants)
+        checked = await verify(run_paths)
         echo("\n".join(summary.of_check(checked)))
         accuses = any(finding.by != "run" for finding in shrunk.findings)
         return 1 if accuses and checked.exit_code == ACCEPTED else 0

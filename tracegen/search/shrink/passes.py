@@ -267,7 +267,7 @@ def _plainer_faults(fault: FaultSpec) -> Iterator[FaultSpec]:
     plain = _plain_fault(fault)
     if plain != fault:
         yield plain
-    if fault.nemesis in ("power_cut", "restart", "disk_lost", "disk_restored", "rotten_rows"):
+    if fault.nemesis in ("power_cut", "restart", "disk_lost", "disk_restored", "corrupt_rows"):
         yield replace(plain, nemesis="kill")
 
 

@@ -16,7 +16,7 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario, Workload
 from tracegen.core.schedule import PlannedFault, plan
 from tracegen.faults.inject import Injection
@@ -38,32 +38,33 @@ class _Mutants(msgspec.Struct):
     mutants: tuple[str, ...] = ()
 
 
-def require_trusted(places: RunPlaces, files: Sequence[str]) -> None:
+def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
     """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be a stranger's."""
-    for name in _read(places, _Mutants).mutants:
+    for name in _read(run_paths, _Mutants).mutants:
         if name not in files and name not in catalogue.names():
             raise HarnessError(
-                f"{places.run} names a mutant's file, which is code; if you trust it, add --mutant {shlex.quote(name)}"
+                f"{run_paths.run} names a mutant's file, which is code; "
+                f"if you trust it, add --mutant {shlex.quote(name)}"
             )
 
 
-def report_of(places: RunPlaces) -> RunReport:
+def report_of(run_paths: RunPaths) -> RunReport:
     """The run's report. Raises HarnessError if this is not a run directory."""
-    return _read(places, RunReport)
+    return _read(run_paths, RunReport)
 
 
-def _read(places: RunPlaces, kind: type[T]) -> T:
+def _read(run_paths: RunPaths, kind: type[T]) -> T:
     try:
-        return msgspec.json.decode(places.run.read_bytes(), type=kind)
+        return msgspec.json.decode(run_paths.run.read_bytes(), type=kind)
     except (OSError, msgspec.MsgspecError) as error:
-        raise HarnessError(f"{places.root} is not the directory of a run: {error}") from error
+        raise HarnessError(f"{run_paths.root} is not the directory of a run: {error}") from error
 
 
-def recorded(places: RunPlaces) -> Scenario:
+def recorded(run_paths: RunPaths) -> Scenario:
     """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
-    report = report_of(places)
-    scenario = scenarios.load(places.scenario)
-    history, injections = places.history.read_bytes(), places.faults.read_bytes()
+    report = report_of(run_paths)
+    scenario = scenarios.load(run_paths.scenario)
+    history, injections = run_paths.history.read_bytes(), run_paths.faults.read_bytes()
     operations = msgspec.json.Decoder(Operation).decode_lines(history)
     struck = {each.name: each for each in msgspec.json.Decoder(Injection).decode_lines(injections)}
     faults = tuple(

@@ -10,7 +10,7 @@ import msgspec
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Operation
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.writing import to_toml
 from tracegen.faults.inject import Injection
@@ -37,29 +37,29 @@ class Shrunk:
     seconds: float
 
 
-def shrink(places: RunPlaces, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
+def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
     """Shrink the run, in about this time. Raises HarnessError if it does not fail when repeated."""
     began_s = time.monotonic()
-    report = report_of(places)
-    whole = recorded(places)
-    original = look(places, report).found
+    report = report_of(run_paths)
+    whole = recorded(run_paths)
+    original = look(run_paths, report).found
     if not original:
-        raise HarnessError(f"{places.root}: nothing is wrong with this run; there is nothing to make small")
+        raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to make small")
     with Attempts(report.mutants, budget_s) as attempts:
         notify(f"{len(whole.operations)} operations, done again")
         attempts.aim_at(original, report.seed)
         start = attempts.failing(whole)
         if start is None and attempts.fails_unbroken(whole):
             raise HarnessError(
-                f"{places.root}: it fails without {', '.join(report.mutants)}, too; shrink a run without mutants"
+                f"{run_paths.root}: it fails without {', '.join(report.mutants)}, too; shrink a run without mutants"
             )
         if start is None:
             raise HarnessError(
-                f"{places.root}: what it did does not fail when it is done again, operation by operation"
+                f"{run_paths.root}: what it did does not fail when it is done again, operation by operation"
             )
         small = smaller(start, [finding.key for finding in original], attempts)
         small = attempts.failing(renamed(small)) or small
-        last = RunPlaces(attempts.root / "last")
+        last = RunPaths(attempts.root / "last")
         findings = attempts.findings(small, last)
         story = _story(last, small) if last.run.exists() else []
         return Shrunk(
@@ -74,17 +74,17 @@ def shrink(places: RunPlaces, budget_s: float = BUDGET_S, notify: Notify = lambd
         )
 
 
-def shrunk_to_file(places: RunPlaces, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
+def shrunk_to_file(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
     """Shrink the run, and write the result into its directory."""
-    shrunk = shrink(places, budget_s, notify)
-    write(shrunk, places.shrunk)
+    shrunk = shrink(run_paths, budget_s, notify)
+    write(shrunk, run_paths.shrunk)
     return shrunk
 
 
-def _story(places: RunPlaces, scenario: Scenario) -> list[str]:
-    history = msgspec.json.Decoder(Operation).decode_lines(places.history.read_bytes())
-    injections = msgspec.json.Decoder(Injection).decode_lines(places.faults.read_bytes())
-    return story.timeline(history, injections, report_of(places).load_from_us, scenario.key_prefix)
+def _story(run_paths: RunPaths, scenario: Scenario) -> list[str]:
+    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    injections = msgspec.json.Decoder(Injection).decode_lines(run_paths.faults.read_bytes())
+    return story.timeline(history, injections, report_of(run_paths).load_from_us, scenario.key_prefix)
 
 
 def write(shrunk: Shrunk, file: Path) -> None:

@@ -24,7 +24,7 @@ _BROKEN: Final = {
     "power_cut": "loses its power",
     "disk_lost": "is killed and loses its disk",
     "disk_restored": "is killed and has an old copy of its disk put back",
-    "rotten_rows": "is killed and has bits of its database flipped",
+    "corrupt_rows": "is killed and has bits of its database flipped",
     "disk_full": "has a full disk",
     "disk_error": "has a disk that fails",
     "slow_disk": "has a slow disk",

@@ -14,7 +14,7 @@ from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen.backends.choice import check_backend
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.option import Broken
 from tracegen.runner import summary
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
@@ -78,10 +78,10 @@ def replay_command(
     Example: tracegen replay runs/soak/soak-kill-one-17
     """
     try:
-        (places,) = runs_below([run])
-        require_trusted(places, trusted or ())
+        (run_paths,) = runs_below([run])
+        require_trusted(run_paths, trusted or ())
         with Progress("replay") as progress:
-            judged, again = asyncio.run(run_again(places, progress.notify))
+            judged, again = asyncio.run(run_again(run_paths, progress.notify))
     except ValueError:
         raise _mistake(HarnessError(f"{run} has several runs in it; name one")) from None
     except HarnessError as error:
@@ -135,11 +135,11 @@ async def _follow(
             echo(f"{one.seconds:5.1f} s  {one.result}  {one.scenario}, seed {one.seed}{why} {one.run}".rstrip())
 
 
-async def _rejudge(found: list[RunPlaces]) -> list[Judged]:
+async def _rejudge(found: list[RunPaths]) -> list[Judged]:
     judged = []
-    for number, places in enumerate(found, start=1):
-        with Progress("rejudge", f"{places.root}, {number} of {len(found)}"):
-            one = await judge_again(places)
+    for number, run_paths in enumerate(found, start=1):
+        with Progress("rejudge", f"{run_paths.root}, {number} of {len(found)}"):
+            one = await judge_again(run_paths)
         judged.append(one)
         was = f"was {one.was}, is " if one.was else ""
         echo(f"{one.run}: {was}{one.now}" + (f" ({one.why})" if one.why else ""))

@@ -21,12 +21,12 @@ MUTANTS: Final = "mutants"
 def draw(seed: int, catalogue: Sequence[Scenario], is_able: Callable[[Scenario], bool]) -> Scenario:
     """The scenario for this seed, from those in the catalogue that the backend supports."""
     able = [scenario for scenario in catalogue if scenario.group != MUTANTS and is_able(scenario)]
-    chance = random.Random(f"{seed}/soak")
-    base = chance.choice(able)
+    rng = random.Random(f"{seed}/soak")
+    base = rng.choice(able)
     others = [fault for other in able if other is not base for fault in other.faults if may_join(fault, base)]
     faults, says = base.faults, base.says
-    if others and chance.random() < CROSSED_SHARE:
-        more = chance.choice(others)
+    if others and rng.random() < CROSSED_SHARE:
+        more = rng.choice(others)
         faults = (*faults, more)
         says = f"{says} And {more.nemesis} of {more.target} at {more.at_s:g} s."
     return replace(base, name=f"soak-{base.name}", says=says, seed=seed, faults=faults, prefix=base.key_prefix)
@@ -40,7 +40,7 @@ def may_join(fault: FaultSpec, base: Scenario) -> bool:
     if fault.nemesis in OF_LINKS:
         has_all = has_all and len(nodes) > 1
     if fault.nemesis in ARCHIVE_NEMESES:
-        is_late = fault.nemesis == "archive_late" and fault.late_s >= base.archive.request_life_s
+        is_late = fault.nemesis == "archive_late" and fault.late_s >= base.archive.request_lifetime_s
         has_all = has_all and base.archive.kind == "s3" and not is_late
     if fault.nemesis in LOSES_COPIES and base.cluster.changes != "none":
         return False  # beside a node that is declared dead, that is one loss too many

@@ -11,10 +11,10 @@ from typing import Final, Literal
 import msgspec
 
 from checker.progress import Notify
-from tracegen.backends.choice import can_do, carry_out_on
+from tracegen.backends.choice import can_do, execute_on
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.checking import verify
 from tracegen.search.soak.again import what_went_wrong
@@ -57,17 +57,17 @@ async def soak(
 
 async def _one(backend: str, scenario: Scenario, runs: Path, mutants: Sequence[str], notify: Notify) -> Soaked:
     seed, start_s = scenario.seed, time.monotonic()
-    places = RunPlaces(runs / f"{scenario.name}-{seed}")
-    shutil.rmtree(places.root, ignore_errors=True)
+    run_paths = RunPaths(runs / f"{scenario.name}-{seed}")
+    shutil.rmtree(run_paths.root, ignore_errors=True)
     result: Result
     try:
-        report = await carry_out_on(backend, scenario, seed, places, mutants=mutants, keep=True, notify=notify)
+        report = await execute_on(backend, scenario, seed, run_paths, mutants=mutants, keep=True, notify=notify)
         notify("checking")
-        checked = await verify(places)
+        checked = await verify(run_paths)
     except HarnessError as error:
         result, why = "not made", str(error).splitlines()[0]
     except asyncio.CancelledError:
-        shutil.rmtree(places.root, ignore_errors=True)
+        shutil.rmtree(run_paths.root, ignore_errors=True)
         raise
     else:
         why = what_went_wrong(checked)
@@ -76,8 +76,8 @@ async def _one(backend: str, scenario: Scenario, runs: Path, mutants: Sequence[s
             # traces that cannot be checked count against an adequate run
             result = "no evidence" if report.inadequate else "failed"
             why = "; ".join(report.inadequate or checked.verdict.reasons)
-    is_kept = result in ("failed", "not made") and places.root.exists()
+    is_kept = result in ("failed", "not made") and run_paths.root.exists()
     if not is_kept:
-        shutil.rmtree(places.root, ignore_errors=True)
-    kept = str(places.root) if is_kept else ""
+        shutil.rmtree(run_paths.root, ignore_errors=True)
+    kept = str(run_paths.root) if is_kept else ""
     return Soaked(seed, scenario.name, result, why, round(time.monotonic() - start_s, 1), kept)

@@ -13,7 +13,7 @@ from rich.console import Console
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.option import Broken
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED, verify
 from tracegen.search.guide.ranking import features, ranked
@@ -162,14 +162,14 @@ def _print_summary(tally: Tally, console: Console, *, as_json: bool) -> None:
 def _make_small(tally: Tally, console: Console) -> None:
     """Shrink the first failing runs. If one cannot be reproduced, print that and keep it as it is."""
     for outcome in [outcome for outcome in tally.failing if outcome.kept][:SHRUNK_MAX]:
-        places = RunPlaces(Path(outcome.kept))
+        run_paths = RunPaths(Path(outcome.kept))
         with Progress(f"shrinking seed {outcome.seed}") as progress:
             try:
-                shrunk = shrunk_to_file(places, notify=progress.notify)
+                shrunk = shrunk_to_file(run_paths, notify=progress.notify)
             except HarnessError as error:
                 console.print(f"seed {outcome.seed} cannot be made small: {error}")
                 continue
-        console.print("\n".join(shrunk_summary(shrunk, places.shrunk)))
+        console.print("\n".join(shrunk_summary(shrunk, run_paths.shrunk)))
 
 
 def _keep_or_drop(outcome: Outcome, tally: Tally, sample: list[Outcome], tlc_every: int) -> None:
@@ -182,9 +182,9 @@ def _keep_or_drop(outcome: Outcome, tally: Tally, sample: list[Outcome], tlc_eve
 
 async def _judge(outcome: Outcome, tally: Tally) -> None:
     """Let TLC judge a kept run, and compare its verdict with that of the fast checks."""
-    places = RunPlaces(Path(outcome.kept))
+    run_paths = RunPaths(Path(outcome.kept))
     try:
-        checked = await verify(places)
+        checked = await verify(run_paths)
     except HarnessError as error:
         tally.unjudged.append(f"seed {outcome.seed}: {error}")
         return
@@ -196,7 +196,7 @@ async def _judge(outcome: Outcome, tally: Tally) -> None:
     in_loop = "refused" if outcome.found else "accepted"
     if status == in_loop or (status == "unchecked" and not outcome.is_adequate):
         if not outcome.found:
-            shutil.rmtree(places.root, ignore_errors=True)
+            shutil.rmtree(run_paths.root, ignore_errors=True)
         return
     tally.disagreements.append(f"seed {outcome.seed}: {in_loop} in the loop, {status} by TLC; kept in {outcome.kept}")
 

@@ -13,11 +13,11 @@ from typing import Final
 
 from tracegen.core.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
 from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
-from tracegen.faults.inject import MID_WRITE_PATIENCE_S
+from tracegen.faults.inject import MID_WRITE_TIMEOUT_S
 from tracegen.search.swarm.draw_archive import draw_archive
 from tracegen.search.swarm.draw_rare import (
-    ANSWER_MS,
     LATE,
+    RESPONSE_MS,
     with_long_archive,
     with_rare_faults,
     with_rare_load,
@@ -46,10 +46,10 @@ GRACE_S: Final = (0.0, 0.1, 0.5)
 """How long a part that no head names is kept; 0: longer than any run."""
 LOST_SHARE: Final = 0.5
 """The share of runs with a node's death in which the node also loses its disk."""
-ROTTEN_SHARE: Final = 0.5
+CORRUPT_SHARE: Final = 0.5
 """The share of the remaining ones in which some of its rows rot."""
 BAD_SECTORS_SHARE: Final = 0.4
-"""How often parts become unreadable instead of rotten."""
+"""How often parts become unreadable instead of corrupt."""
 NO_POWER_SHARE: Final = 0.7
 """How often a disk with errors loses power soon after."""
 QUIET_S: Final = 0.3
@@ -78,17 +78,17 @@ OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "h
 
 def draw(seed: int) -> Scenario:
     """The scenario of a seed."""
-    chance = random.Random(f"{seed}/swarm")
+    rng = random.Random(f"{seed}/swarm")
     healing = random.Random(f"{seed}/healing")
     shape = replace(
-        _shape(chance),
+        _shape(rng),
         heal_every_s=healing.choice(REST_S),
         disks_per_node=random.Random(f"{seed}/disks").choice(DISKS),
         parts_grace_s=healing.choice(GRACE_S),
         tombstone_grace_s=random.Random(f"{seed}/forgetting").choice(TOMBSTONE_GRACE_S),
     )
-    duration_s = round(chance.uniform(2.0, 5.0), 2)
-    workload = _workload(chance, shape, duration_s)
+    duration_s = round(rng.uniform(2.0, 5.0), 2)
+    workload = _workload(rng, shape, duration_s)
     speaks = random.Random(f"{seed}/swarm/api")
     if speaks.random() < S3_SHARE:
         workload = _in_s3(speaks, workload, shape, duration_s)
@@ -98,10 +98,10 @@ def draw(seed: int) -> Scenario:
     workload = with_rare_load(seed, workload)
     shape = with_rare_shape(seed, shape, workload)
     has_parts = any(size.max_bytes > 65_536 for size in workload.sizes)
-    kinds = _kinds(chance, shape, has_parts)
-    faults = _with_a_lost_disk(random.Random(f"{seed}/lost"), shape, _faults(chance, shape, kinds, duration_s))
+    kinds = _kinds(rng, shape, has_parts)
+    faults = _with_a_lost_disk(random.Random(f"{seed}/lost"), shape, _faults(rng, shape, kinds, duration_s))
     faults = _or_an_old_copy(random.Random(f"{seed}/old-copy"), shape, faults, duration_s)
-    faults = _with_rotten_rows(random.Random(f"{seed}/rows"), shape, faults)
+    faults = _with_corrupt_rows(random.Random(f"{seed}/rows"), shape, faults)
     faults = _and_then_no_power(random.Random(f"{seed}/errors"), faults, duration_s)
     faults = with_rare_faults(seed, shape, faults)
     if random.Random(f"{seed}/sectors").random() < BAD_SECTORS_SHARE:
@@ -125,25 +125,25 @@ def draw(seed: int) -> Scenario:
     return with_long_archive(seed, scenario)
 
 
-def _shape(chance: random.Random) -> ClusterShape:
-    nodes = _weighted(chance, NODES)
-    factor = min(nodes, _weighted(chance, {1: 6, 2: 8, 3: 60, 4: 8, 5: 18}))
+def _shape(rng: random.Random) -> ClusterShape:
+    nodes = _weighted(rng, NODES)
+    factor = min(nodes, _weighted(rng, {1: 6, 2: 8, 3: 60, 4: 8, 5: 18}))
     majority = factor // 2 + 1
-    needed = majority if chance.random() < 0.75 else chance.randint(majority, factor)
+    needed = majority if rng.random() < 0.75 else rng.randint(majority, factor)
     return ClusterShape(nodes, factor, needed)
 
 
-def _workload(chance: random.Random, shape: ClusterShape, duration_s: float) -> Workload:
-    per_node = chance.randint(1, max(1, 8 // shape.nodes))
+def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> Workload:
+    per_node = rng.randint(1, max(1, 8 // shape.nodes))
     clients = per_node * shape.nodes
     # with many keys, faults often hit a key that is still unused
-    keys = chance.randint(1, 6) if chance.random() < 0.85 else chance.randint(10, 24)
-    hot_keys = chance.randint(0, min(2, keys))
-    loop = chance.choice(("open", "closed"))
+    keys = rng.randint(1, 6) if rng.random() < 0.85 else rng.randint(10, 24)
+    hot_keys = rng.randint(0, min(2, keys))
+    loop = rng.choice(("open", "closed"))
     kinds = {"put": 10.0, "get": 8.0} | {
-        kind: round(chance.uniform(0.5, 6.0), 1) for kind in NATIVE if kind != LATE and chance.random() < 0.5
+        kind: round(rng.uniform(0.5, 6.0), 1) for kind in NATIVE if kind != LATE and rng.random() < 0.5
     }
-    if chance.random() < 0.15:
+    if rng.random() < 0.15:
         del kinds["get"]
     return Workload(
         clients_per_node=per_node,
@@ -152,21 +152,19 @@ def _workload(chance: random.Random, shape: ClusterShape, duration_s: float) -> 
         think_ms=_think_ms(OPERATIONS, duration_s, clients),
         keys=keys,
         hot_keys=hot_keys,
-        hot_share=round(chance.random(), 2) if hot_keys else 0.0,
-        roam=round(chance.choice((0.0, 0.2, 1.0)) * chance.random(), 2),
-        deadline_s=round(chance.uniform(0.3, 2.0), 2),
-        retries=chance.randint(0, 3),
+        hot_share=round(rng.random(), 2) if hot_keys else 0.0,
+        roam=round(rng.choice((0.0, 0.2, 1.0)) * rng.random(), 2),
+        deadline_s=round(rng.uniform(0.3, 2.0), 2),
+        retries=rng.randint(0, 3),
         mix=kinds,
-        sizes=_sizes(chance),
+        sizes=_sizes(rng),
     )
 
 
-def _in_s3(chance: random.Random, workload: Workload, shape: ClusterShape, duration_s: float) -> Workload:
+def _in_s3(rng: random.Random, workload: Workload, shape: ClusterShape, duration_s: float) -> Workload:
     """The same load for clients that use S3, with its own kinds, and fewer operations, as each is more work."""
-    (versioning,) = chance.choices(tuple(VERSIONING), tuple(VERSIONING.values()))
-    kinds = {"put": 10.0, "get": 8.0} | {
-        kind: round(chance.uniform(0.5, 6.0), 1) for kind in S3 if chance.random() < 0.5
-    }
+    (versioning,) = rng.choices(tuple(VERSIONING), tuple(VERSIONING.values()))
+    kinds = {"put": 10.0, "get": 8.0} | {kind: round(rng.uniform(0.5, 6.0), 1) for kind in S3 if rng.random() < 0.5}
     return replace(
         workload,
         api="s3",
@@ -179,83 +177,77 @@ def _in_s3(chance: random.Random, workload: Workload, shape: ClusterShape, durat
 
 def _think_ms(operations: int, duration_s: float, clients: int) -> float:
     """The think time with which all clients together perform about this many operations."""
-    return round(max(0.0, 1000 * duration_s * clients / operations - ANSWER_MS), 1)
+    return round(max(0.0, 1000 * duration_s * clients / operations - RESPONSE_MS), 1)
 
 
-def _sizes(chance: random.Random) -> tuple[SizeRange, ...]:
+def _sizes(rng: random.Random) -> tuple[SizeRange, ...]:
     """Mostly small bodies. Some runs have a few that are stored as parts, or are close to that limit."""
-    small = SizeRange(20.0, 0 if chance.random() < 0.3 else 1, chance.choice((8, 200, 2000)))
-    what = chance.random()
+    small = SizeRange(20.0, 0 if rng.random() < 0.3 else 1, rng.choice((8, 200, 2000)))
+    what = rng.random()
     if what < 0.55:
         return (small,)
     if what < 0.7:
         return small, SizeRange(2.0, 65_530, 65_542)
-    return small, SizeRange(chance.choice((3.0, 10.0, 40.0)), 66_000, chance.choice((70_000, 140_000)))
+    return small, SizeRange(rng.choice((3.0, 10.0, 40.0)), 66_000, rng.choice((70_000, 140_000)))
 
 
-def _kinds(chance: random.Random, shape: ClusterShape, has_parts: bool) -> list[str]:
+def _kinds(rng: random.Random, shape: ClusterShape, has_parts: bool) -> list[str]:
     """The kinds of faults that may occur in this run."""
     able = [*OF_NODES, *(OF_LINKS if shape.nodes > 1 else ())]
     if not has_parts or shape.factor < 3:
         able.remove("bit_rot")
-    elif chance.random() < 0.5:
+    elif rng.random() < 0.5:
         able = list(OF_BODIES)  # bodies are rare, and few faults affect them
-    return chance.sample(able, min(len(able), chance.randint(1, 4)))
+    return rng.sample(able, min(len(able), rng.randint(1, 4)))
 
 
-def _faults(chance: random.Random, shape: ClusterShape, kinds: list[str], duration_s: float) -> tuple[FaultSpec, ...]:
+def _faults(rng: random.Random, shape: ClusterShape, kinds: list[str], duration_s: float) -> tuple[FaultSpec, ...]:
     found: list[FaultSpec] = []
-    for _ in range(_weighted(chance, FAULTS)):
+    for _ in range(_weighted(rng, FAULTS)):
         for _ in range(TRIES):
-            fault = draw_fault(chance, shape, chance.choice(kinds), duration_s)
+            fault = draw_fault(rng, shape, rng.choice(kinds), duration_s)
             if all(may_both_be(fault, other) for other in found):
                 found.append(fault)
                 break
     return tuple(sorted(found, key=lambda fault: fault.at_s))
 
 
-def _with_a_lost_disk(
-    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]
-) -> tuple[FaultSpec, ...]:
+def _with_a_lost_disk(rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]) -> tuple[FaultSpec, ...]:
     """The same faults, but one node that dies may lose its disk; only one, as two could hold all copies."""
     ends = [fault for fault in faults if fault.nemesis in ("kill", "power_cut", "restart") and "+" not in fault.target]
-    is_rotten = any(fault.nemesis == "bit_rot" for fault in faults)
-    if not ends or is_rotten or shape.factor < 2 or chance.random() >= LOST_SHARE:
+    is_corrupt = any(fault.nemesis == "bit_rot" for fault in faults)
+    if not ends or is_corrupt or shape.factor < 2 or rng.random() >= LOST_SHARE:
         return faults
-    dies = chance.choice(ends)
+    dies = rng.choice(ends)
     return tuple(replace(fault, nemesis="disk_lost") if fault is dies else fault for fault in faults)
 
 
 def _or_an_old_copy(
-    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...], duration_s: float
+    rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...], duration_s: float
 ) -> tuple[FaultSpec, ...]:
     """The same faults; or, in a few of the longer runs, only a disk that is restored from an old copy."""
-    if shape.factor < 2 or duration_s < max(OLD_COPY_S) + 1 or chance.random() >= OLD_COPY_SHARE:
+    if shape.factor < 2 or duration_s < max(OLD_COPY_S) + 1 or rng.random() >= OLD_COPY_SHARE:
         return faults
-    node = chance.choice(shape.node_ids)
-    return (FaultSpec("disk_restored", QUIET_S, chance.choice(OLD_COPY_S), target=node),)
+    node = rng.choice(shape.node_ids)
+    return (FaultSpec("disk_restored", QUIET_S, rng.choice(OLD_COPY_S), target=node),)
 
 
-def _with_rotten_rows(
-    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]
-) -> tuple[FaultSpec, ...]:
+def _with_corrupt_rows(rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]) -> tuple[FaultSpec, ...]:
     """The same faults, but rows of one node that dies may rot, unless other faults lose copies, too."""
     ends = [fault for fault in faults if fault.nemesis in ("kill", "restart") and "+" not in fault.target]
     loses_copies = any(fault.nemesis in ("bit_rot", "disk_lost", "disk_restored") for fault in faults)
-    if not ends or loses_copies or shape.factor < 2 or chance.random() >= ROTTEN_SHARE:
+    if not ends or loses_copies or shape.factor < 2 or rng.random() >= CORRUPT_SHARE:
         return faults
-    dies = chance.choice(ends)
-    return tuple(replace(fault, nemesis="rotten_rows") if fault is dies else fault for fault in faults)
+    dies = rng.choice(ends)
+    return tuple(replace(fault, nemesis="corrupt_rows") if fault is dies else fault for fault in faults)
 
 
-def _and_then_no_power(
-    chance: random.Random, faults: tuple[FaultSpec, ...], duration_s: float
-) -> tuple[FaultSpec, ...]:
+def _and_then_no_power(rng: random.Random, faults: tuple[FaultSpec, ...], duration_s: float) -> tuple[FaultSpec, ...]:
     """The same faults, perhaps with a power cut after disk errors, which reveals what a failed sync has lost."""
     failed = next((fault for fault in faults if fault.nemesis == "disk_error"), None)
-    if failed is None or len(faults) == max(FAULTS) or chance.random() >= NO_POWER_SHARE:
+    if failed is None or len(faults) == max(FAULTS) or rng.random() >= NO_POWER_SHARE:
         return faults
-    at_s = round(failed.at_s + failed.for_s + QUIET_S + chance.uniform(0.0, 0.5), 2)
+    at_s = round(failed.at_s + failed.for_s + QUIET_S + rng.uniform(0.0, 0.5), 2)
     cut = FaultSpec("power_cut", at_s, QUIET_S, target=failed.target)
     if at_s + 2 * QUIET_S > duration_s or not all(may_both_be(cut, other) for other in faults):
         return faults
@@ -272,58 +264,58 @@ def may_both_be(one: FaultSpec, other: FaultSpec) -> bool:
         return False  # whether the old copy is detected depends on which nodes are up
     if (one.nemesis in OF_LINKS) != (other.nemesis in OF_LINKS):
         return True
-    if one.nemesis in (*OF_NODES, "bad_sectors", "disk_lost", "rotten_rows") and not set(one.target.split("+")) & set(
+    if one.nemesis in (*OF_NODES, "bad_sectors", "disk_lost", "corrupt_rows") and not set(one.target.split("+")) & set(
         other.target.split("+")
     ):
         return True
     first, second = sorted((one, other), key=lambda fault: fault.at_s)
-    waits_s = MID_WRITE_PATIENCE_S if first.when == "mid_write" else 0.0
+    waits_s = MID_WRITE_TIMEOUT_S if first.when == "mid_write" else 0.0
     return first.at_s + waits_s + first.for_s + QUIET_S <= second.at_s
 
 
-def draw_fault(chance: random.Random, shape: ClusterShape, nemesis: str, duration_s: float) -> FaultSpec:
-    for_s = round(min(chance.uniform(0.2, 2.0), duration_s - 2 * QUIET_S), 2)
-    at_s = round(chance.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
+def draw_fault(rng: random.Random, shape: ClusterShape, nemesis: str, duration_s: float) -> FaultSpec:
+    for_s = round(min(rng.uniform(0.2, 2.0), duration_s - 2 * QUIET_S), 2)
+    at_s = round(rng.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
     about: dict[str, object] = {}
     match nemesis:
         case "partition" | "flap" | "one_way":
-            about["how"] = chance.choice(("reset", "stall"))
+            about["how"] = rng.choice(("reset", "stall"))
             if nemesis == "one_way":
-                about["direction"] = chance.choice(("out", "in"))
+                about["direction"] = rng.choice(("out", "in"))
             elif nemesis == "flap":
-                about["period_s"] = round(min(chance.uniform(0.1, 0.5), for_s / 3), 2)  # down, up, and down again
+                about["period_s"] = round(min(rng.uniform(0.1, 0.5), for_s / 3), 2)  # down, up, and down again
         case "delay":
-            about["delay_ms"] = round(chance.choice((5.0, 50.0, 500.0)) * chance.uniform(0.5, 2.0), 1)
-            about["delay_jitter_ms"] = round(chance.uniform(0.0, 100.0), 1)
+            about["delay_ms"] = round(rng.choice((5.0, 50.0, 500.0)) * rng.uniform(0.5, 2.0), 1)
+            about["delay_jitter_ms"] = round(rng.uniform(0.0, 100.0), 1)
         case "slow_disk":
-            about["delay_ms"] = round(chance.choice((10.0, 100.0)) * chance.uniform(0.5, 2.0), 1)
-            about["delay_jitter_ms"] = round(chance.uniform(0.0, 100.0), 1)
+            about["delay_ms"] = round(rng.choice((10.0, 100.0)) * rng.uniform(0.5, 2.0), 1)
+            about["delay_jitter_ms"] = round(rng.uniform(0.0, 100.0), 1)
         case "drop":
-            about["period_s"] = round(chance.uniform(0.1, 0.6), 2)
+            about["period_s"] = round(rng.uniform(0.1, 0.6), 2)
         case "kill" | "power_cut" | "pause" | "restart":
-            about["when"] = chance.choice(("at_once", "mid_write"))
+            about["when"] = rng.choice(("at_once", "mid_write"))
         case "disk_full":
-            about["room_bytes"] = chance.choice((0, 5_000, 100_000))
+            about["free_bytes"] = rng.choice((0, 5_000, 100_000))
         case "clock_jump" | "clock_skew":
-            about["skew_ms"] = float(chance.choice((-1, 1)) * chance.choice((50, 2_000, 600_000, 86_400_000)))
+            about["skew_ms"] = float(rng.choice((-1, 1)) * rng.choice((50, 2_000, 600_000, 86_400_000)))
         case "mangle":
             for share in ("drop_share", "double_share", "overtake_share"):
-                about[share] = chance.choice((0.0, 0.05, 0.2)) if share != "overtake_share" else 0.1
-            about["alter_share"] = chance.choice((0.0, 0.02))
-    return FaultSpec(nemesis, at_s, for_s, target=_target(chance, shape, nemesis), **about)  # type: ignore[arg-type]
+                about[share] = rng.choice((0.0, 0.05, 0.2)) if share != "overtake_share" else 0.1
+            about["alter_share"] = rng.choice((0.0, 0.02))
+    return FaultSpec(nemesis, at_s, for_s, target=_target(rng, shape, nemesis), **about)  # type: ignore[arg-type]
 
 
-def _target(chance: random.Random, shape: ClusterShape, nemesis: str) -> str:
+def _target(rng: random.Random, shape: ClusterShape, nemesis: str) -> str:
     """Mostly one node, sometimes several or all. Faults of links hit at most half of the nodes."""
     most = shape.nodes
     if nemesis in OF_LINKS:
         most = max(1, shape.nodes // 2)
     if nemesis in ("bit_rot", "restart"):
         most = 1
-    count = 1 if chance.random() < 0.7 else chance.randint(1, most)
-    return "+".join(sorted(chance.sample(shape.node_ids, count)))
+    count = 1 if rng.random() < 0.7 else rng.randint(1, most)
+    return "+".join(sorted(rng.sample(shape.node_ids, count)))
 
 
-def _weighted(chance: random.Random, weights: dict[int, int]) -> int:
-    (found,) = chance.choices(tuple(weights), cum_weights=tuple(itertools.accumulate(weights.values())))
+def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
+    (found,) = rng.choices(tuple(weights), cum_weights=tuple(itertools.accumulate(weights.values())))
     return found

@@ -25,11 +25,11 @@ CONVERTS_SHARE: Final = 0.3
 
 def with_a_code(seed: int, scenario: Scenario) -> Scenario:
     """The same scenario on enough nodes for a code, with healing and without eviction."""
-    chance, before, load = random.Random(f"{seed}/swarm/codes"), scenario.cluster, scenario.workload
-    (code,) = chance.choices(list(CODES), list(CODES.values()))
+    rng, before, load = random.Random(f"{seed}/swarm/codes"), scenario.cluster, scenario.workload
+    (code,) = rng.choices(list(CODES), list(CODES.values()))
     shape = shape_of(code)
     assert shape is not None
-    nodes = max(before.nodes, 3, chance.choice((shape.width, shape.width + 1, -(-shape.width // shape.tolerance))))
+    nodes = max(before.nodes, 3, rng.choice((shape.width, shape.width + 1, -(-shape.width // shape.tolerance))))
     has_uploads = any(kind.startswith("multipart") for kind in load.mix)
     cluster = replace(
         before,
@@ -37,7 +37,7 @@ def with_a_code(seed: int, scenario: Scenario) -> Scenario:
         racks=before.racks if nodes == before.nodes else 0,
         slots=before.slots or 8,
         heal_every_s=before.heal_every_s or 1.0,
-        parts_grace_s=0.0 if has_uploads else chance.choice(GRACE_S),
+        parts_grace_s=0.0 if has_uploads else rng.choice(GRACE_S),
         code=code,
     )
     losses = [fault for fault in scenario.faults if fault.nemesis in (*LOSES_COPIES, "disk_restored")]
@@ -56,6 +56,6 @@ def with_a_code(seed: int, scenario: Scenario) -> Scenario:
         ),
         archive=replace(scenario.archive, evict_above_bytes=0),
     )
-    if chance.random() < CONVERTS_SHARE and not losses:
-        return replace(coded, cluster=replace(cluster, code=chance.choice(("none", "rs 2+1")), later_code=code))
-    return with_changes(seed, coded) if chance.random() < CHANGES_SHARE and not losses else coded
+    if rng.random() < CONVERTS_SHARE and not losses:
+        return replace(coded, cluster=replace(cluster, code=rng.choice(("none", "rs 2+1")), later_code=code))
+    return with_changes(seed, coded) if rng.random() < CHANGES_SHARE and not losses else coded

@@ -17,10 +17,10 @@ LONGEST_MS: Final = (100.0, 500.0, 1500.0)
 
 def draw_with_glitches(seed: int) -> Scenario:
     """A quarter of these change their membership, and a quarter have an erasure code."""
-    chance, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
-    if extend := chance.choice((None, None, with_changes, with_a_code)):
+    rng, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
+    if extend := rng.choice((None, None, with_changes, with_a_code)):
         scenario = extend(seed, scenario)
-    period_s, delay_ms = chance.choice(PERIODS_S), chance.choice(LONGEST_MS)
+    period_s, delay_ms = rng.choice(PERIODS_S), rng.choice(LONGEST_MS)
     glitches = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
     # whether an old copy of a disk is noticed depends on what has got through
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")

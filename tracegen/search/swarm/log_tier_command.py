@@ -10,7 +10,7 @@ import typer
 
 from checker.terminal import echo, echo_json
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import parse_seeds
 from tracegen.search.swarm.subsystems import try_seeds
@@ -56,7 +56,7 @@ def log_tier_command(
     raise typer.Exit(0 if bool(failed) == bool(mutants) else 1)
 
 
-def try_seed(seed: int, places: RunPlaces) -> "Outcome":
+def try_seed(seed: int, run_paths: RunPaths) -> "Outcome":
     """The crash points of a short workload, and then, unless they show something, one simulated run."""
     from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
     from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
@@ -65,8 +65,8 @@ def try_seed(seed: int, places: RunPlaces) -> "Outcome":
     gc.collect()
     states, found = try_crashes(seed)
     if found:
-        places.make()
-    outcome = Outcome(seed, found, {}) if found else simulate(seed, places)
+        run_paths.make()
+    outcome = Outcome(seed, found, {}) if found else simulate(seed, run_paths)
     if not outcome.found:
-        (places.root / "recovery.ndjson").write_bytes(trace_recoveries(seed))
+        (run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(seed))
     return msgspec.structs.replace(outcome, counts={**outcome.counts, "crash states": states})

@@ -21,6 +21,6 @@ def asks_for_patience(seed: int) -> bool:
 def hanging(seed: int) -> Scenario:
     """The scenario minority-hangs for this seed, shorter and with smaller bodies, as simulated time is exact."""
     usual = scenarios.find("minority-hangs")
-    load = replace(usual.workload, sizes=usual.workload.sizes[:2], patience_s=1.0)
+    load = replace(usual.workload, sizes=usual.workload.sizes[:2], wait_max_s=1.0)
     faults = (replace(usual.faults[0], at_s=0.3, for_s=2.0),)
     return replace(usual, name=f"swarm-{seed}", seed=seed, duration_s=2.5, workload=load, faults=faults)

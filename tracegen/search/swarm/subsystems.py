@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from checker.progress import Progress
-from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.mutants.process import call_with
 
 
@@ -20,7 +20,7 @@ Outcome = TypeVar("Outcome", bound=_Judged)
 
 def try_seeds(
     name: str,
-    simulate: Callable[[int, RunPlaces], Outcome],
+    simulate: Callable[[int, RunPaths], Outcome],
     seeds: Sequence[int],
     mutants: Sequence[str],
     runs: Path,
@@ -30,10 +30,10 @@ def try_seeds(
     with Progress(name) as progress:
         for seed in seeds:
             progress.notify(f"seed {seed}")
-            places = new_run(runs, f"{name}-{seed}")
-            outcome: Outcome = call_with(mutants, simulate, seed, places)
+            run_paths = new_run(runs, f"{name}-{seed}")
+            outcome: Outcome = call_with(mutants, simulate, seed, run_paths)
             yield outcome
             if not (outcome.found or keep):
-                shutil.rmtree(places.root)
+                shutil.rmtree(run_paths.root)
             if outcome.found and mutants:
                 return

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import IN_MEMORY, RunPlaces
+from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.faults.inject import Injection
 from tracegen.search.swarm.corners import scenario_of
@@ -63,27 +63,27 @@ def try_seed(
     """
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="amberio-sim-", dir=IN_MEMORY) as room:
-        places = RunPlaces(Path(room) / str(seed))
-        outcome = _look_at(seed, scenario, mutants, places)
+        run_paths = RunPaths(Path(room) / str(seed))
+        outcome = _look_at(seed, scenario, mutants, run_paths)
         kept = ""
-        if (outcome.found and places.root.exists()) or (is_wanted and outcome.is_adequate):
+        if (outcome.found and run_paths.root.exists()) or (is_wanted and outcome.is_adequate):
             kept = str(keep / str(seed))
             shutil.rmtree(kept, ignore_errors=True)
             keep.mkdir(parents=True, exist_ok=True)
-            shutil.move(places.root, kept)
+            shutil.move(run_paths.root, kept)
     return msgspec.structs.replace(outcome, kept=kept, seconds=round(time.monotonic() - began_s, 3))
 
 
-def _look_at(seed: int, scenario: Scenario | None, mutants: Sequence[str], places: RunPlaces) -> Outcome:
+def _look_at(seed: int, scenario: Scenario | None, mutants: Sequence[str], run_paths: RunPaths) -> Outcome:
     try:
         scenario = scenario or scenario_of(seed)
-        report = simulate(scenario, seed, places, mutants=mutants)
-        findings = look(places, report)
+        report = simulate(scenario, seed, run_paths, mutants=mutants)
+        findings = look(run_paths, report)
     except HarnessError as error:
         return Outcome(seed=seed, found=(str(error),), by=("run",))  # a cluster that cannot be run is a finding, too
     except Exception:
         return Outcome(seed=seed, found=(traceback.format_exc(),), is_crash=True)
-    injections = [msgspec.json.decode(line, type=Injection) for line in places.faults.read_bytes().splitlines()]
+    injections = [msgspec.json.decode(line, type=Injection) for line in run_paths.faults.read_bytes().splitlines()]
     return Outcome(
         seed=seed,
         found=tuple(f"{finding.by}: {finding.text}" for finding in findings.found[:TEXTS_MAX]),

@@ -1,4 +1,4 @@
-"""`tracegen volumes`: simulates block volumes under the swarm's faults (tracegen/systems/amberio/targets/volumes.py)."""
+"""`tracegen volumes`: simulates block volumes under the swarm's faults."""
 
 import gc
 from collections import Counter
@@ -9,7 +9,7 @@ import typer
 
 from checker.terminal import echo, echo_json
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import parse_seeds
 from tracegen.search.swarm.subsystems import try_seeds
@@ -58,11 +58,11 @@ def volumes_command(
     raise typer.Exit(0 if bool(failed) == bool(mutants) else 1)
 
 
-def simulate(seed: int, places: RunPlaces) -> "Outcome":
+def simulate(seed: int, run_paths: RunPaths) -> "Outcome":
     """One run, in a process whose garbage is collected only between runs."""
     from tracegen.systems.amberio.targets.volumes import simulate_volume
 
     gc.collect()
     if not gc.isenabled():
         gc.freeze()  # the modules, which would otherwise be searched before every run
-    return simulate_volume(seed, places)
+    return simulate_volume(seed, run_paths)

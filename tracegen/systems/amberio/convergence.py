@@ -130,7 +130,7 @@ class Held:
 
 
 async def await_convergence(held: Held, flush: Callable[[], None]) -> list[str]:
-    """Wait until all replicas agree. Returns the differences that remain after CONVERGES_S. See `carry_out`."""
+    """Wait until all replicas agree. Returns the differences that remain after CONVERGES_S. See `execute`."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + CONVERGES_S
     flush()

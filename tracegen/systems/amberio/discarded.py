@@ -10,7 +10,7 @@ from typing import Final
 
 from tracegen.faults.inject import Injection
 
-TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "rotten_rows"))
+TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "corrupt_rows"))
 """Faults after which a node may have to do without what its disk held."""
 ENDS_PROCESSES: Final = frozenset(("kill", "restart", "power_cut"))
 """Faults that take all of a node whose engine is `memory`."""

@@ -32,8 +32,8 @@ from tracegen.backends.docker.network import Network, make_network
 from tracegen.backends.docker.reaper import Reaper
 from tracegen.backends.proxy import LoopbackWire, Proxy
 from tracegen.core.cluster import Crossing, NodeState, Wire
-from tracegen.core.errors import HarnessError, StruckAgain
-from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.core.run_paths import RunPaths, last_lines
 from tracegen.core.scenario import ClusterShape
 from tracegen.mutants.process import write_changes
 from tracegen.systems.amberio.archive.container import S3Container
@@ -57,7 +57,7 @@ class DockerCluster:
 
     def __init__(
         self,
-        places: RunPlaces,
+        run_paths: RunPaths,
         shape: ClusterShape,
         *,
         archive: ArchiveShape = NO_ARCHIVE,
@@ -66,7 +66,7 @@ class DockerCluster:
         keep: bool = False,
         notify: Notify = lambda _: None,
     ) -> None:
-        self._places = places
+        self._run_paths = run_paths
         self._shape = shape
         self._archive_shape = archive
         self._nemeses = frozenset(nemeses)
@@ -103,9 +103,9 @@ class DockerCluster:
         return self._mark.run
 
     async def start(self, existing: Sequence[Existing] = ()) -> None:
-        self._places.make()
+        self._run_paths.make()
         if self._mutants:
-            write_changes(self._mutants, self._places.changes)
+            write_changes(self._mutants, self._run_paths.changes)
         client = self._client = await asyncio.to_thread(connect)
         self._images = await asyncio.to_thread(images, client, self._notify)
         self._notify("starting containers")
@@ -113,9 +113,9 @@ class DockerCluster:
         network = await asyncio.to_thread(make_network, client, self._mark)
         for number, node in enumerate(self.nodes):
             machine = Machine(node, network.node(number))
-            self._nodes[node] = NodeContainer(client, self._mark, machine, self._places)
+            self._nodes[node] = NodeContainer(client, self._mark, machine, self._run_paths)
         if self._nemeses & NEEDS_DISK:
-            self._powered = {node: powered_disk(self._places, node) for node in self.nodes}
+            self._powered = {node: powered_disk(self._run_paths, node) for node in self.nodes}
             await asyncio.gather(*(disk.mount(USER) for disk in self._powered.values()))
         starting = [asyncio.to_thread(self._start_machine, one, network) for one in self._nodes.values()]
         await asyncio.gather(*starting, self._start_archive(network, existing))
@@ -124,8 +124,8 @@ class DockerCluster:
         await self._join(network)
         secret = random.SystemRandom().randbytes(16).hex()
         for node in self.nodes:
-            write_config(self._places.config(node), self._config(node, secret))
-            os.chown(self._places.config(node), *USER)
+            write_config(self._run_paths.config(node), self._config(node, secret))
+            os.chown(self._run_paths.config(node), *USER)
         if self._shape.changes != "none":
             os.chown(self._keys, *USER)
         await asyncio.gather(*(self.start_node(node) for node in self.nodes))
@@ -153,7 +153,7 @@ class DockerCluster:
                 await asyncio.to_thread(self._reaper.let_go)
         await asyncio.gather(*(disk.unmount() for disk in self._powered.values()))
         if not self._keep:
-            for disks in (self._places.disks, self._places.platters):
+            for disks in (self._run_paths.disks, self._run_paths.platters):
                 await asyncio.to_thread(shutil.rmtree, disks, ignore_errors=True)
         return problems
 
@@ -165,12 +165,12 @@ class DockerCluster:
         if one.has_died():
             self._deaths.append(self._death(one))
         await asyncio.to_thread(one.start)
-        log = self._places.log(node)
+        log = self._run_paths.log(node)
         try:
             await until_ready(node, (one.machine.host, NODE_PORT), self._death_now_and_then(one), log)
         except HarnessError as error:
             if one.end_is_wanted:
-                raise StruckAgain(str(error)) from None
+                raise HitByAnotherFault(str(error)) from None
             raise
 
     async def kill(self, node: str) -> int:
@@ -192,14 +192,14 @@ class DockerCluster:
     def wire(self, source: str, target: str) -> Wire:
         return self._wires[source, target]
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
         machine = self._nodes[source].machine
-        result, took_ms = await machine.ask("cross", *self._dialled(source, target), HEALTH, patience_s)
+        result, took_ms = await machine.ask("cross", *self._dialled(source, target), HEALTH, timeout_s)
         return Crossing(result, took_ms)
 
-    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
         machine = self._nodes[source].machine
-        return bool(await machine.ask("is_reset", *self._dialled(source, target), patience_s))
+        return bool(await machine.ask("is_reset", *self._dialled(source, target), timeout_s))
 
     def unexpected_deaths(self) -> list[str]:
         return self._deaths + [self._death(one) for one in self._nodes.values() if one.has_died()]
@@ -244,11 +244,11 @@ class DockerCluster:
     def lost_packets(self, source: str, target: str) -> int:
         return self._packets.lost_packets(source, target)
 
-    async def limit_memory(self, node: str, room_bytes: int) -> None:
+    async def limit_memory(self, node: str, free_bytes: int) -> None:
         one = self._nodes[node]
         own_bytes, self._limit_hits_before[node] = await asyncio.to_thread(one.memory)
         one.end_is_wanted = True  # the kernel may kill it
-        await asyncio.to_thread(one.limit_memory, own_bytes + room_bytes)
+        await asyncio.to_thread(one.limit_memory, own_bytes + free_bytes)
 
     async def memory_refusals(self, node: str) -> int:
         one = self._nodes[node]
@@ -277,16 +277,16 @@ class DockerCluster:
     async def restore_disk(self, node: str) -> int:
         return int(await self._nodes[node].machine.ask("put_back"))
 
-    async def rot_rows(self, node: str, seed: str, table: str) -> int:
+    async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
         if not self._nodes[node].is_gone():
             raise HarnessError(f"{node} is not gone: its rows cannot rot")
-        return int(await self._nodes[node].machine.ask("rot_rows", seed, table))
+        return int(await self._nodes[node].machine.ask("corrupt_table_rows", seed, table))
 
     # -- start and stop
 
     @property
     def _keys(self) -> Path:
-        return self._places.config(self.nodes[0]).resolve().with_name(KEYS_FILE)
+        return self._run_paths.config(self.nodes[0]).resolve().with_name(KEYS_FILE)
 
     def _start_machine(self, one: NodeContainer, network: Network) -> None:
         assert self._images is not None
@@ -294,14 +294,14 @@ class DockerCluster:
         one.machine.start(one.client, self._mark, self._images.rig, network.name, one.disk_binds)
         binds, environment, image = [], {}, self._images.node
         if self._archive_shape.kind == "directory":
-            self._places.archive.mkdir(exist_ok=True)
-            os.chown(self._places.archive, *USER)
-            binds.append(f"{self._places.archive.resolve()}:/archive")
+            self._run_paths.archive.mkdir(exist_ok=True)
+            os.chown(self._run_paths.archive, *USER)
+            binds.append(f"{self._run_paths.archive.resolve()}:/archive")
         if self._shape.changes != "none":
             self._keys.touch(0o600)
             binds.append(f"{self._keys}:{Path(CONFIG).with_name(KEYS_FILE)}:ro")
         if self._nemeses & set(NEEDS_CLOCK):
-            clock = self._clocks[one.node] = NodeClock(self._places.root / "clocks" / one.node)
+            clock = self._clocks[one.node] = NodeClock(self._run_paths.root / "clocks" / one.node)
             binds.append(clock.bind)
             environment, image = clock.environment, self._images.rig
         one.make(image, binds, environment, is_changed=bool(self._mutants))
@@ -310,9 +310,9 @@ class DockerCluster:
         if self._archive_shape.kind != "s3":
             return
         assert self._client is not None and self._images is not None
-        log, changes = self._places.log("archive"), self._places.archive_changes
+        log, changes = self._run_paths.log("archive"), self._run_paths.archive_changes
         server = S3Container(self._client, self._mark, self._images.rig, network, log)
-        self._s3 = S3Behind(self.nodes, server, log, changes, self._archive_shape.request_life_s)
+        self._s3 = S3Behind(self.nodes, server, log, changes, self._archive_shape.request_lifetime_s)
         await self._s3.start(existing, network.gateway)
 
     async def _join(self, network: Network) -> None:
@@ -358,7 +358,9 @@ class DockerCluster:
         except HarnessError as error:
             return str(error)
         one.keep_log()
-        return None if code == 0 else f"{one.node} ended with exit code {code}{last_lines(self._places.log(one.node))}"
+        return (
+            None if code == 0 else f"{one.node} ended with exit code {code}{last_lines(self._run_paths.log(one.node))}"
+        )
 
     def _death_now_and_then(self, one: NodeContainer) -> Callable[[], str | None]:
         """How it died, if it has. It asks the engine only now and then, as that costs more than asking the node."""
@@ -376,4 +378,4 @@ class DockerCluster:
 
     def _death(self, one: NodeContainer) -> str:
         one.keep_log()
-        return f"{one.node} ended by itself with exit code {one.exit_code()}{last_lines(self._places.log(one.node))}"
+        return f"{one.node} ended by itself with exit code {one.exit_code()}{last_lines(self._run_paths.log(one.node))}"

@@ -9,7 +9,7 @@ from tracegen.backends.docker.container import ControlledContainer
 from tracegen.backends.docker.disk import volume_options
 from tracegen.backends.docker.engine import Mark, understood
 from tracegen.backends.docker.machine import DISK, Machine
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.process import with_changes
 from tracegen.mutants.start import PROGRAM
 
@@ -30,18 +30,18 @@ UNLIMITED_BYTES: Final = 1 << 40
 class NodeContainer(ControlledContainer):
     """A node's container. It is created once, and can be started many times."""
 
-    def __init__(self, client: "DockerClient", mark: Mark, machine: Machine, places: RunPlaces) -> None:
+    def __init__(self, client: "DockerClient", mark: Mark, machine: Machine, run_paths: RunPaths) -> None:
         super().__init__(client, machine.node)
         self.machine = machine
         self._mark = mark
-        self._places = places
+        self._run_paths = run_paths
         self.disk_binds: list[str] = []
 
     def make_disk(self, *, is_limited: bool) -> None:
         """Create its disk: a directory of the run, or a volume of limited size."""
-        directory = self._places.disks / self.node
+        directory = self._run_paths.disks / self.node
         directory.mkdir(exist_ok=True)
-        for owned in (directory, self._places.traces):
+        for owned in (directory, self._run_paths.traces):
             os.chown(owned, *USER)
         self.disk_binds = [f"{directory.resolve()}:{DISK}"]
         if is_limited:
@@ -59,8 +59,8 @@ class NodeContainer(ControlledContainer):
         command: Sequence[str] = SERVER
         if is_changed:
             command = with_changes(SERVER, CHANGES, START)
-            binds = [*binds, f"{PROGRAM}:{START}:ro", f"{self._places.changes.resolve()}:{CHANGES}:ro"]
-        config, traces = self._places.config(self.node).resolve(), self._places.traces.resolve()
+            binds = [*binds, f"{PROGRAM}:{START}:ro", f"{self._run_paths.changes.resolve()}:{CHANGES}:ro"]
+        config, traces = self._run_paths.config(self.node).resolve(), self._run_paths.traces.resolve()
         config.touch(0o600)
         from docker.types import LogConfig
 
@@ -89,4 +89,4 @@ class NodeContainer(ControlledContainer):
         if self._container is None:
             return
         with understood():
-            self._places.log(self.node).write_bytes(self._container.logs())
+            self._run_paths.log(self.node).write_bytes(self._container.logs())

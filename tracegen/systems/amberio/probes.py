@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from tracegen.backends.connection import HttpConnection
-from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 
@@ -25,7 +25,7 @@ IS_OUT: Final = (b"is not a member", b"leaving: ")
 """What a node says that has yet to be added, or is being removed."""
 
 
-def says_ready(answer: Answer) -> bool:
+def says_ready(answer: Response) -> bool:
     """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?
 
     One that is catching up counts, too: it serves, and faults must be able to meet it then.

@@ -23,13 +23,13 @@ from tracegen.backends.connection import HttpConnection
 from tracegen.backends.disk.copies import copy_directory, empty, put_back
 from tracegen.backends.disk.power import NEMESES as NEEDS_DISK
 from tracegen.backends.disk.power import powered_disk
-from tracegen.backends.docker.agent import rot_rows
+from tracegen.backends.docker.agent import corrupt_table_rows
 from tracegen.backends.probing import cross, is_reset
 from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
 from tracegen.backends.spawning import free_ports, spawn
 from tracegen.core.cluster import Crossing, NodeState
-from tracegen.core.errors import HarnessError, StruckAgain
-from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.core.run_paths import RunPaths, last_lines
 from tracegen.core.scenario import ClusterShape
 from tracegen.mutants.process import with_changes, write_changes
 from tracegen.systems.amberio.archive.s3 import S3Behind, S3Process
@@ -79,7 +79,7 @@ class ProcessCluster:
 
     def __init__(
         self,
-        places: RunPlaces,
+        run_paths: RunPaths,
         shape: ClusterShape,
         *,
         archive: ArchiveShape = NO_ARCHIVE,
@@ -88,19 +88,19 @@ class ProcessCluster:
         keep: bool = False,
         command: Sequence[str] = SERVER,
     ) -> None:
-        self._places = places
+        self._run_paths = run_paths
         self._shape = shape
         self._archive_shape = archive
         self._keep = keep
-        self._powered = {node: powered_disk(places, node) for node in shape.node_ids if NEEDS_DISK & set(nemeses)}
+        self._powered = {node: powered_disk(run_paths, node) for node in shape.node_ids if NEEDS_DISK & set(nemeses)}
         self._mutants = tuple(mutants)
-        self._command = with_changes(command, places.changes.resolve()) if mutants else tuple(command)
+        self._command = with_changes(command, run_paths.changes.resolve()) if mutants else tuple(command)
         *ports, archive_port = free_ports(shape.nodes + 1)
         self._s3: S3Behind | None = None
         if archive.kind == "s3":
-            log = places.log("archive")
+            log = run_paths.log("archive")
             server = S3Process(log, archive_port)
-            self._s3 = S3Behind(shape.node_ids, server, log, places.archive_changes, archive.request_life_s)
+            self._s3 = S3Behind(shape.node_ids, server, log, run_paths.archive_changes, archive.request_lifetime_s)
         self._nodes = {node: _Node(node, port) for node, port in zip(shape.node_ids, ports, strict=True)}
         self._deaths: list[str] = []
         """How nodes died that were started again since."""
@@ -119,9 +119,9 @@ class ProcessCluster:
         return self._s3
 
     async def start(self, existing: Sequence[Existing] = ()) -> None:
-        self._places.make()
+        self._run_paths.make()
         if self._mutants:
-            write_changes(self._mutants, self._places.changes)
+            write_changes(self._mutants, self._run_paths.changes)
         for proxy in self._proxies.values():
             await proxy.open()
         if self._s3 is not None:
@@ -129,7 +129,7 @@ class ProcessCluster:
         await asyncio.gather(*(disk.mount() for disk in self._powered.values()))
         secret = random.SystemRandom().randbytes(16).hex()
         for node in self.nodes:
-            write_config(self._places.config(node), self._config(node, secret))
+            write_config(self._run_paths.config(node), self._config(node, secret))
         await asyncio.gather(*(self.start_node(node) for node in self.nodes))
 
     async def stop(self) -> list[str]:
@@ -140,7 +140,7 @@ class ProcessCluster:
             await self._s3.stop()
         await asyncio.gather(*(disk.unmount() for disk in self._powered.values()))
         if not self._keep:
-            for disks in (self._places.disks, self._places.copies, self._places.platters):
+            for disks in (self._run_paths.disks, self._run_paths.copies, self._run_paths.platters):
                 await asyncio.to_thread(shutil.rmtree, disks, ignore_errors=True)
         return [problem for problem in ended if problem is not None]
 
@@ -153,15 +153,15 @@ class ProcessCluster:
             raise HarnessError(f"{node} runs already; it cannot be started")
         if one.has_died:
             self._deaths.append(self._death(one))
-        command = [*self._command, "--config", str(self._places.config(node).resolve()), "--node", node]
-        with self._places.log(node).open("ab") as log:
+        command = [*self._command, "--config", str(self._run_paths.config(node).resolve()), "--node", node]
+        with self._run_paths.log(node).open("ab") as log:
             one.process = await spawn(command, log)
         one.end_is_wanted = False
         try:
             await self._until_ready(one)
         except HarnessError as error:
             if one.end_is_wanted:
-                raise StruckAgain(str(error)) from None
+                raise HitByAnotherFault(str(error)) from None
             raise
 
     async def kill(self, node: str) -> int:
@@ -178,20 +178,20 @@ class ProcessCluster:
         return await self._powered[node].spoil_part()
 
     async def lose_disk(self, node: str) -> int:
-        return await asyncio.to_thread(empty, self._places.disks.resolve() / node)
+        return await asyncio.to_thread(empty, self._run_paths.disks.resolve() / node)
 
     async def copy_disk(self, node: str) -> None:
         self.pause(node)
         try:
-            await asyncio.to_thread(copy_directory, self._places.disks / node, self._places.copies / node)
+            await asyncio.to_thread(copy_directory, self._run_paths.disks / node, self._run_paths.copies / node)
         finally:
             self.resume(node)
 
     async def restore_disk(self, node: str) -> int:
-        return await asyncio.to_thread(put_back, self._places.copies / node, self._places.disks / node)
+        return await asyncio.to_thread(put_back, self._run_paths.copies / node, self._run_paths.disks / node)
 
-    async def rot_rows(self, node: str, seed: str, table: str) -> int:
-        return await asyncio.to_thread(rot_rows, str(self._places.disks.resolve() / node), seed, table)
+    async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
+        return await asyncio.to_thread(corrupt_table_rows, str(self._run_paths.disks.resolve() / node), seed, table)
 
     async def terminate(self, node: str) -> int:
         one = self._nodes[node]
@@ -220,11 +220,11 @@ class ProcessCluster:
     def wire(self, source: str, target: str) -> LoopbackWire:
         return self._wires[source, target]
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
-        return await cross(self._proxies[source, target].address, HEALTH, patience_s)
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+        return await cross(self._proxies[source, target].address, HEALTH, timeout_s)
 
-    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
-        return await is_reset(self._proxies[source, target].address, patience_s)
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
+        return await is_reset(self._proxies[source, target].address, timeout_s)
 
     def unexpected_deaths(self) -> list[str]:
         return self._deaths + [self._death(one) for one in self._nodes.values() if one.has_died]
@@ -245,18 +245,18 @@ class ProcessCluster:
         return node_config(own, every, self._shape, secret, routes=routes, archive=archive)
 
     def _site(self, one: _Node) -> Site:
-        disks = disks_below(str(self._places.disks.resolve() / one.node_id), self._shape.disks_per_node)
-        return Site(one.node_id, HOST, one.port, disks, str(self._places.traces.resolve()))
+        disks = disks_below(str(self._run_paths.disks.resolve() / one.node_id), self._shape.disks_per_node)
+        return Site(one.node_id, HOST, one.port, disks, str(self._run_paths.traces.resolve()))
 
     def _place_of_archive(self, node: str) -> dict[str, object]:
         if self._s3 is not None:
             return self._s3.place(node)
-        directory = self._places.archive.resolve()
+        directory = self._run_paths.archive.resolve()
         directory.mkdir(exist_ok=True)
         return {"directory": {"path": str(directory)}}
 
     async def _until_ready(self, one: _Node) -> None:
-        log = self._places.log(one.node_id)
+        log = self._run_paths.log(one.node_id)
         await until_ready(one.node_id, (HOST, one.port), lambda: self._death(one) if one.is_gone else None, log)
 
     async def _exit_code(self, one: _Node) -> int:
@@ -289,4 +289,4 @@ class ProcessCluster:
         return f"{one.node_id} ended by itself with exit code {code}{self._last_lines(one)}"
 
     def _last_lines(self, one: _Node) -> str:
-        return last_lines(self._places.log(one.node_id))
+        return last_lines(self._run_paths.log(one.node_id))

@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import quote
 
 from checker.resources import spec_file
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import ClusterShape
 from tracegen.core.system import Call, Client, Node, Refused, System
@@ -90,7 +90,7 @@ class RegisterClient(Client):
 
     def _ask(
         self, method: str, key: str, statuses: tuple[int, ...], body: str | None = None, *headers: tuple[str, str]
-    ) -> Answer:
+    ) -> Response:
         answer = _request(self._node, method, f"{BLOBS}/{quote(key)}", body, *headers)
         if answer.status not in statuses:
             error = Refused if refused(answer).outcome == "failed" else OSError
@@ -98,7 +98,7 @@ class RegisterClient(Client):
         return answer
 
 
-def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Answer:
+def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Response:
     with closing(HTTPConnection(*node.address, timeout=TIMEOUT_S)) as connection:
         try:
             connection.connect()
@@ -107,4 +107,4 @@ def _request(node: Node, method: str, target: str, body: str | None = None, *hea
         connection.request(method, target, body, dict(headers))
         response = connection.getresponse()
         fields = {name.lower().encode(): value.encode() for name, value in response.getheaders()}
-        return Answer(response.status, fields, response.read())
+        return Response(response.status, fields, response.read())

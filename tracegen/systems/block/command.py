@@ -20,7 +20,7 @@ from checker.terminal import echo, echo_json
 from checker.verdict import HistoryFault
 from tracegen.backends.spawning import spawn
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces, last_lines, new_run
+from tracegen.core.run_paths import RunPaths, last_lines, new_run
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
@@ -56,7 +56,7 @@ def block_command(
     depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = Plan.depth,
     blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = Plan.blocks,
     seed: Annotated[int, typer.Option(help="Decides the requests.")] = Plan.seed,
-    patience: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = Plan.patience_s,
+    patience: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = Plan.timeout_s,
     runs: Annotated[Path, typer.Option(help="Where the run's directory is made.")] = Path("runs"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:
@@ -75,19 +75,19 @@ def block_command(
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(UNCHECKED) from None
-    places = new_run(runs, "block")
-    breaker = _Breaker(server, crash, places)
+    run_paths = new_run(runs, "block")
+    breaker = _Breaker(server, crash, run_paths)
     run = Run(
         Plan(rounds, requests, depth, blocks, seed, patience), connect, breaker.crash if server or crash else None
     )
-    trouble = asyncio.run(_carry_out(run, breaker))
+    trouble = asyncio.run(_execute(run, breaker))
     verdict = _verdict(run.load.history, claim or (), trouble)
-    run.load.save(places.history)
-    places.verdict.write_bytes(msgspec.json.encode(verdict))
+    run.load.save(run_paths.history)
+    run_paths.verdict.write_bytes(msgspec.json.encode(verdict))
     if as_json:
         echo_json(verdict)
     else:
-        echo("\n".join(_lines(verdict, places, only_connections=not (server or crash))))
+        echo("\n".join(_lines(verdict, run_paths, only_connections=not (server or crash))))
     raise typer.Exit({"accepted": ACCEPTED, "refused": REFUSED, "unchecked": UNCHECKED}[verdict.status])
 
 
@@ -116,8 +116,8 @@ def with_failover(ways: Sequence[Connect]) -> Connect:
 class _Breaker:
     """Runs the user's shell commands. With both, `crash` runs while the server is down."""
 
-    def __init__(self, server: str | None, crash: str | None, places: RunPlaces) -> None:
-        self.log = places.log("server")
+    def __init__(self, server: str | None, crash: str | None, run_paths: RunPaths) -> None:
+        self.log = run_paths.log("server")
         self.log.parent.mkdir(parents=True)
         self._server = server
         self._crash = crash
@@ -145,12 +145,12 @@ class _Breaker:
             return await spawn(("bash", "-c", command), log)
 
 
-async def _carry_out(run: Run, breaker: _Breaker) -> str:
+async def _execute(run: Run, breaker: _Breaker) -> str:
     """Returns why the run ended early, or ""."""
     try:
         await breaker.start()
         with Progress("block") as progress:
-            await run.carry_out(progress.notify)
+            await run.execute(progress.notify)
     except HarnessError as error:
         return f"{error}{last_lines(breaker.log)}"
     finally:
@@ -173,7 +173,7 @@ def _verdict(history: Sequence[Request], claims: Collection[Claim], trouble: str
     )
 
 
-def _lines(verdict: Verdict, places: RunPlaces, *, only_connections: bool) -> list[str]:
+def _lines(verdict: Verdict, run_paths: RunPaths, *, only_connections: bool) -> list[str]:
     examples = {fault.rule: fault for fault in reversed(verdict.faults)}
     lines = [f"{fault.key}: {fault.text}\n" for fault in examples.values()]
     lines += [f"{name:23}{result:13}{PROMISES[name]}" for name, result in verdict.promises.items()]
@@ -181,4 +181,4 @@ def _lines(verdict: Verdict, places: RunPlaces, *, only_connections: bool) -> li
     lines.append(f"\nanswered: {counts or 'nothing'}; failed or cut off: {verdict.unanswered:,}")
     if only_connections:
         lines.append("only connections were broken; to test durability, give --server or --crash")
-    return [*lines, f"{places.root}: {verdict.status}" + (f": {verdict.trouble}" if verdict.trouble else "")]
+    return [*lines, f"{run_paths.root}: {verdict.status}" + (f": {verdict.trouble}" if verdict.trouble else "")]

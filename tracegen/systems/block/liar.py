@@ -39,7 +39,7 @@ class Liar:
 
     def __init__(self, lie: str = "") -> None:
         self._lie = lie
-        self._chance = random.Random(0)
+        self._rng = random.Random(0)
         self._disk = bytearray(SIZE_BYTES)
         self._cache: list[tuple[int, bytes]] = []
         self._late: list[tuple[int, bytes]] = []
@@ -83,7 +83,7 @@ class Liar:
         self._cache = []
 
     def _lose_power(self) -> None:
-        survivors = self._cache[: self._chance.randint(0, len(self._cache))]
+        survivors = self._cache[: self._rng.randint(0, len(self._cache))]
         match self._lie:
             case "reorders-writes":
                 survivors = self._cache[1::2]
@@ -97,7 +97,7 @@ class Liar:
         self._write_back()
 
     def _slips(self, lie: str) -> bool:
-        return self._lie == lie and self._chance.random() < SLIP_SHARE
+        return self._lie == lie and self._rng.random() < SLIP_SHARE
 
 
 def _with(disk: bytearray, writes: list[tuple[int, bytes]]) -> bytearray:

@@ -47,15 +47,15 @@ class Load:
         self._now_us = now_us
         self._last_us = 0
 
-    def draw(self, chance: random.Random, session: int, abilities: Collection[str]) -> Request:
+    def draw(self, rng: random.Random, session: int, abilities: Collection[str]) -> Request:
         """A random request."""
         kinds = [kind for kind in WEIGHTS if kind in abilities]
-        (kind,) = chance.choices(kinds, [WEIGHTS[each] for each in kinds])
+        (kind,) = rng.choices(kinds, [WEIGHTS[each] for each in kinds])
         if kind == "flush":
             return Request(session=session, kind=kind)
-        block = chance.randrange(self._blocks)
-        count = min(chance.choice(COUNTS), self._blocks - block)
-        fua = kind == "write" and "fua" in abilities and chance.random() < FUA_SHARE
+        block = rng.randrange(self._blocks)
+        count = min(rng.choice(COUNTS), self._blocks - block)
+        fua = kind == "write" and "fua" in abilities and rng.random() < FUA_SHARE
         return Request(session=session, kind=kind, block=block, count=count, fua=fua)
 
     def everything(self, session: int, kind: Kind = "read") -> Request:

@@ -28,14 +28,14 @@ class Connection(Device, Protocol):
 
 @dataclass(frozen=True)
 class Plan:
-    """`requests` of each round are sent, `depth` at a time, before its break. Any one step may take `patience_s`."""
+    """`requests` of each round are sent, `depth` at a time, before its break. Any one step may take `timeout_s`."""
 
     rounds: int = 20
     requests: int = 200
     depth: int = 8
     blocks: int = 128
     seed: int = 1
-    patience_s: float = 60.0
+    timeout_s: float = 60.0
 
 
 class Run:
@@ -48,12 +48,12 @@ class Run:
         self._plan = plan
         self._connect = connect
         self._crash = crash
-        self._chance = random.Random(plan.seed)
+        self._rng = random.Random(plan.seed)
         self._connections: list[Connection] = []
         self._session = 0
         self._trouble = ""
 
-    async def carry_out(self, notify: Notify = lambda _: None) -> None:
+    async def execute(self, notify: Notify = lambda _: None) -> None:
         """Raises HarnessError if the device does not come back; the history so far can still be judged."""
         try:
             await self._begin_session(is_first=True)
@@ -62,12 +62,12 @@ class Run:
                 await self._load_and_break()
                 await self._begin_session(is_first=False)
         except TimeoutError:
-            raise HarnessError(f"no progress for {self._plan.patience_s:g} s: {self._trouble}") from None
+            raise HarnessError(f"no progress for {self._plan.timeout_s:g} s: {self._trouble}") from None
         finally:
             await self._cut()
 
     async def _begin_session(self, *, is_first: bool) -> None:
-        async with asyncio.timeout(self._plan.patience_s):
+        async with asyncio.timeout(self._plan.timeout_s):
             self._trouble = "the device does not answer"
             while True:
                 try:
@@ -97,7 +97,7 @@ class Run:
             while self._connections:
                 if len(self.load.history) >= enough:
                     is_due.set()
-                is_done = await self.load.perform(device, self.load.draw(self._chance, self._session, device.abilities))
+                is_done = await self.load.perform(device, self.load.draw(self._rng, self._session, device.abilities))
                 if is_due.is_set():
                     if not is_done:
                         return
@@ -106,7 +106,7 @@ class Run:
         devices = (self._connections * self._plan.depth)[: self._plan.depth]
         clients = [asyncio.create_task(client(device)) for device in devices]
         try:
-            async with asyncio.timeout(self._plan.patience_s):
+            async with asyncio.timeout(self._plan.timeout_s):
                 self._trouble = "a round does not end; give fewer --requests, or more --patience"
                 await is_due.wait()
                 if self._crash is not None:

@@ -14,7 +14,7 @@ from botocore.credentials import Credentials
 from checker.history.s3.calls import Request
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.systems.cluster import running
 from tracegen.systems.faults import FAULT_S, Injector, chosen_faults
@@ -32,15 +32,20 @@ READ_BACK_S: Final = 30.0
 
 
 async def certify_under_faults(
-    system: System, faults: Sequence[str] | None, target: Target, settings: Settings, places: RunPlaces, notify: Notify
+    system: System,
+    faults: Sequence[str] | None,
+    target: Target,
+    settings: Settings,
+    run_paths: RunPaths,
+    notify: Notify,
 ) -> Certificate:
     """Start a system, test it until each fault has taken effect, and read everything back. Raises HarnessError."""
     kinds = chosen_faults(system, faults)
     if not kinds:
         raise HarnessError(f"{system.name} has no fault to inject; name some with --faults")
     notify("starting the nodes")
-    async with running(system, places, kinds) as cluster:
-        run = Run(_target(system, cluster.nodes, target), settings, places, notify)
+    async with running(system, run_paths, kinds) as cluster:
+        run = Run(_target(system, cluster.nodes, target), settings, run_paths, notify)
         session = run.session
         injector = Injector(
             cluster, kinds, settings.seed, FAULT_S, lambda: session.acknowledged_writes, session.origin_s, notify

@@ -19,7 +19,7 @@ from checker.history.s3.replay import Replayed, replay
 from checker.progress import Notify
 from checker.tla import tlc
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.s3 import probes, races
 from tracegen.systems.s3.cleaning import clean, is_transient
 from tracegen.systems.s3.mix import mix
@@ -53,9 +53,9 @@ class Settings:
     tool: tlc.Tool | None
 
 
-async def certify(target: Target, settings: Settings, places: RunPlaces, notify: Notify) -> Certificate:
+async def certify(target: Target, settings: Settings, run_paths: RunPaths, notify: Notify) -> Certificate:
     """Test a store, and keep the history. Raises HarnessError if it cannot be written to, or has an outage."""
-    run = Run(target, settings, places, notify)
+    run = Run(target, settings, run_paths, notify)
     async with run.recording():
         rounds = math.ceil(settings.operations / ROUND_REQUESTS)
         for number in range(1, rounds + 1):
@@ -76,12 +76,12 @@ async def certify(target: Target, settings: Settings, places: RunPlaces, notify:
 class Run:
     """The steps of a run. Requests are sent within `recording`, and `certificate` comes after it."""
 
-    def __init__(self, target: Target, settings: Settings, places: RunPlaces, notify: Notify) -> None:
+    def __init__(self, target: Target, settings: Settings, run_paths: RunPaths, notify: Notify) -> None:
         self.session = Session(target, settings.clients)
         self.draw = random.Random(settings.seed)
         self.faults: list[Fault] = []
         self._settings = settings
-        self._places = places
+        self._run_paths = run_paths
         self._notify = notify
         self._started = datetime.now(UTC)
         self._findings = Findings()
@@ -104,7 +104,7 @@ class Run:
             self._notify("judging")
             await asyncio.gather(*map(asyncio.wrap_future, self._judging))
             if not self._findings.broken and not self._findings.held["whole-bodies"]:
-                raise HarnessError(f"no read returned an object, so there is no verdict; see {self._places.history}")
+                raise HarnessError(f"no read returned an object, so there is no verdict; see {self._run_paths.history}")
         except BaseException as error:
             if self._left:
                 error.add_note(
@@ -166,7 +166,7 @@ class Run:
             profiles=profiles_of(promises),
             replay=summarize_replay(self._replayed, self._findings, tool.release) if tool else None,
             left_behind=tuple(self._left),
-            run=str(self._places.root),
+            run=str(self._run_paths.root),
         )
 
     def _judge_calls(self, calls: Sequence[Call]) -> None:
@@ -210,8 +210,8 @@ class Run:
             if any(call.is_ok or (is_transient(call) and call.reply.code != NOT_SENT) for call in calls):
                 self._notify("cleaning up")
                 await self._clean()
-                self._places.root.mkdir(parents=True, exist_ok=True)
-                write_history(History([as_operation(call) for call in calls], self.faults), self._places.history)
+                self._run_paths.root.mkdir(parents=True, exist_ok=True)
+                write_history(History([as_operation(call) for call in calls], self.faults), self._run_paths.history)
         finally:
             self.session.close()
 

@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
 from tracegen.systems.s3.session import BACKOFF_S, Session, together
 
-PATIENCE_S: Final = 20.0
+TIMEOUT_S: Final = 20.0
 """How long the clean-up goes on while no request succeeds."""
 
 
@@ -34,7 +34,7 @@ def is_transient(call: Call) -> bool:
 class _Cleaning:
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._end_s = time.monotonic() + PATIENCE_S
+        self._end_s = time.monotonic() + TIMEOUT_S
         self._left: set[str] = set()
 
     async def run(self) -> list[str]:
@@ -94,7 +94,7 @@ class _Cleaning:
         while time.monotonic() < self._end_s:
             call = await self._session.attempt(client, request)
             if not is_transient(call):
-                self._end_s = time.monotonic() + PATIENCE_S
+                self._end_s = time.monotonic() + TIMEOUT_S
                 return call
             client += 1
             await asyncio.sleep(BACKOFF_S)

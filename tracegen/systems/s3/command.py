@@ -80,13 +80,13 @@ def s3_command(
         with Progress("s3") as progress:
             if system:
                 loaded, kinds = load(system, parse_options(options or [])), faults.split(",") if faults else None
-                places = new_run(runs, loaded.name)
-                run = certify_under_faults(loaded, kinds, target, settings, places, progress.notify)
+                run_paths = new_run(runs, loaded.name)
+                run = certify_under_faults(loaded, kinds, target, settings, run_paths, progress.notify)
             else:
-                places = new_run(runs, "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
-                run = certify(target, settings, places, progress.notify)
+                run_paths = new_run(runs, "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
+                run = certify(target, settings, run_paths, progress.notify)
             certificate = run_interruptibly(run)
-        write_reports(certificate, places.root)
+        write_reports(certificate, run_paths.root)
         if junit is not None:
             junit.write_bytes(as_junit(certificate))
     except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:

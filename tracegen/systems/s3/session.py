@@ -60,7 +60,7 @@ class Session:
         self.servers: set[str] = set()
         """The values of the Server header."""
         self.connection_error = ""
-        self._room_bytes = SPARE_REPLY_BYTES
+        self._free_bytes = SPARE_REPLY_BYTES
         self._labels = itertools.count(1)
         self._folders = itertools.count(1)
         self._idle: dict[str, list[Connection]] = defaultdict(list)
@@ -158,11 +158,11 @@ class Session:
         return self._admit(wire.decode(request, response), response.headers.get("server", ""))
 
     def _admit(self, reply: Reply, server: str) -> Reply:
-        self._room_bytes += REPLY_BYTES
+        self._free_bytes += REPLY_BYTES
         size_bytes = len(msgspec.json.encode(reply)) + len(server)
-        if size_bytes > self._room_bytes:
+        if size_bytes > self._free_bytes:
             return Reply(NO_REPLY, "OversizedResponse")
-        self._room_bytes -= size_bytes
+        self._free_bytes -= size_bytes
         if server:
             self.servers.add(server)
         return reply

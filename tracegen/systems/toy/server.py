@@ -16,7 +16,7 @@ from pathlib import Path
 from socketserver import ThreadingTCPServer
 
 FORWARD_S = 0.5
-Answer = tuple[int, bytes]
+Response = tuple[int, bytes]
 
 
 class Server(ThreadingTCPServer):
@@ -30,9 +30,9 @@ class Server(ThreadingTCPServer):
         super().__init__((host, int(port)), Handler)
         self.directory, self.primary, self.reads = Path(directory), primary, reads
         self.lock = threading.Lock()
-        self.cache: dict[str, Answer] = {}
+        self.cache: dict[str, Response] = {}
 
-    def store(self, key: str, value: bytes | None) -> Answer:
+    def store(self, key: str, value: bytes | None) -> Response:
         """Write a value durably, or read it."""
         file = self.directory / key.encode().hex()
         with self.lock:
@@ -49,7 +49,7 @@ class Server(ThreadingTCPServer):
             os.write(1, b"stored %s at %s\n" % (value, key.encode()))
             return 200, b""
 
-    def forward(self, key: str, value: bytes | None) -> Answer:
+    def forward(self, key: str, value: bytes | None) -> Response:
         """Let the primary do it."""
         try:
             with closing(HTTPConnection(self.primary, timeout=FORWARD_S)) as connection:

@@ -7,7 +7,7 @@ from typing import Final
 
 from impl.api.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
 from impl.api.block.nvme.wire import Command, Failed, Status
-from impl.errors import AmberioError, BadBytes, RangeNotSatisfiable, VolumeDenied, VolumeLost
+from impl.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
 from impl.services.volumes.disk import Disk, Export
 from impl.services.volumes.gateway import Gateway
 from impl.services.volumes.log.trace import SECTOR_BYTES
@@ -19,7 +19,7 @@ CUT_OFF_S: Final = 3.0
 """A node that cannot read the catalog for so long reports its path as inaccessible."""
 _STATUSES: Final[dict[type, Status]] = {
     RangeNotSatisfiable: Status.OUT_OF_RANGE,
-    BadBytes: Status.UNRECOVERED_READ_ERROR,
+    ChecksumMismatch: Status.UNRECOVERED_READ_ERROR,
     VolumeDenied: Status.ACCESS_DENIED,
 }
 """Any other error makes the host look for another path."""

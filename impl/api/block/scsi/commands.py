@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from impl.api.block.scsi import blocks, identity, reservations
 from impl.api.block.scsi.reservations import Access, Action
 from impl.api.block.scsi.task import Failed, Sense, Task, cdb_bytes, require
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 
 ACTION_BITS: Final = 0x1F
 DPO, FUA, FUA_NV, IMMED, RCTD = 0x10, 0x08, 0x02, 0x02, 0x80
@@ -43,7 +43,7 @@ async def execute(task: Task) -> bytes:
     require(row.access is not Access.WRITES or not task.disk.is_read_only, Sense.WRITE_PROTECTED)
     try:
         return await row.run(task) or b""
-    except BadBytes:
+    except ChecksumMismatch:
         raise Failed(Sense.UNRECOVERED_READ_ERROR) from None
 
 

@@ -1,7 +1,7 @@
 """How an operation is declared, and what its handler is given.
 
     @operation("GET", TABLE)
-    async def load_table(call: Call) -> Answer: ...
+    async def load_table(call: Call) -> Response: ...
 
 The function's name is the operation's in metrics and logs. It must check a right before it reveals anything.
 """
@@ -16,7 +16,7 @@ from urllib.parse import unquote_plus
 import msgspec
 
 from impl.api import arguments
-from impl.api.http.exchange import Answer, Request, json_answer
+from impl.api.http.exchange import Request, Response, json_response
 from impl.api.iceberg.errors import CatalogError
 from impl.request_scope import reserve
 from impl.services.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
@@ -28,7 +28,7 @@ from impl.services.catalog.warehouse import Catalog, Warehouse
 NAMESPACE: Final = "/namespaces/{namespace}"
 TABLE: Final = NAMESPACE + "/tables/{table}"
 VIEW: Final = NAMESPACE + "/views/{view}"
-NO_CONTENT: Final = Answer(204)
+NO_CONTENT: Final = Response(204)
 PAGE_MAX: Final = 1000
 UNPAGED_MAX: Final = 100_000
 T = TypeVar("T")
@@ -116,7 +116,7 @@ class Call:
         except ValueError:
             raise CatalogError("pageToken is not one that this catalog gave; start the listing again") from None
 
-    async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Answer:
+    async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Response:
         """A page of items, each of which comes with its position. A client that knows no pages gets all."""
         size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
         if not size.isdecimal() or len(size) > 10 or not int(size):
@@ -124,15 +124,15 @@ class Call:
         found, last, size_bytes = list[object](), "", 0
         async for position, item in items:
             if len(found) == min(int(size), UNPAGED_MAX):
-                return json_answer(200, {field: found, "next-page-token": base64.b16encode(last.encode()).decode()})
+                return json_response(200, {field: found, "next-page-token": base64.b16encode(last.encode()).decode()})
             found.append(msgspec.Raw(encoded := msgspec.json.encode(item)))
             size_bytes += len(encoded) + LISTED_BYTES
             await reserve("result", size_bytes)
             last = position
-        return json_answer(200, {field: found, "next-page-token": None})
+        return json_response(200, {field: found, "next-page-token": None})
 
 
-Handler = Callable[[Call], Awaitable[Answer]]
+Handler = Callable[[Call], Awaitable[Response]]
 
 
 class Row(NamedTuple):

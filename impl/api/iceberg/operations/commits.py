@@ -10,7 +10,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
@@ -23,7 +23,7 @@ from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 from impl.services.encryption.envelope import Method
 
-TABLES_AT_ONCE_MAX: Final = 100
+TABLE_CONCURRENCY: Final = 100
 _VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")
 
 log = structlog.get_logger(__name__)
@@ -55,7 +55,7 @@ class _Changes(msgspec.Struct, frozen=True, rename="kebab"):
 
 
 @operation("POST", TABLE)
-async def update_table(call: Call) -> Answer:
+async def update_table(call: Call) -> Response:
     """Change a table, or create a staged one."""
     resource, change = await call.resource(), call.body(Change)
     version = await call.change(_admitted(resource, change).path, partial(apply, resource, change))
@@ -65,21 +65,21 @@ async def update_table(call: Call) -> Answer:
         except AmberioError as error:  # any other error would tell the client that its commit had failed
             raise OutcomeUnknown(f"the commit was applied, but its result cannot be read now: {error}") from None
     await after_commit(resource, version)
-    return json_answer(200, version.fields)
+    return json_response(200, version.fields)
 
 
 @operation("POST", VIEW)
-async def replace_view(call: Call) -> Answer:
+async def replace_view(call: Call) -> Response:
     """Change a view."""
     return await update_table(call)
 
 
 @operation("POST", "/transactions/commit")
-async def commit_transaction(call: Call) -> Answer:
+async def commit_transaction(call: Call) -> Response:
     """Change several tables, of any namespaces, atomically."""
     changes = call.body(_Changes).table_changes
-    if not 0 < len({change.identifier for change in changes}) == len(changes) <= TABLES_AT_ONCE_MAX:
-        raise CatalogError(f"a transaction changes 1 to {TABLES_AT_ONCE_MAX} tables, each of them once")
+    if not 0 < len({change.identifier for change in changes}) == len(changes) <= TABLE_CONCURRENCY:
+        raise CatalogError(f"a transaction changes 1 to {TABLE_CONCURRENCY} tables, each of them once")
     named = [(_admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
     async def apply_all(transaction: Transaction[Entry]) -> list[tuple[Resource, Version]]:

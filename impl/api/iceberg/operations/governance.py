@@ -14,7 +14,7 @@ from impl.access.iam import principals
 from impl.access.iam.bindings import bind
 from impl.access.iam.records import Role, User
 from impl.access.principal import Bindings
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, operation
 from impl.services.catalog import policies
@@ -68,7 +68,7 @@ def _everywhere(ending: str) -> list[str]:
 
 
 @operation("PUT", *_everywhere("policy"))
-async def put_policy(call: Call) -> Answer:
+async def put_policy(call: Call) -> Response:
     """Replace the policy of one level; null removes it. Its roles stay."""
     resource, policy = (await call.resource()).require("PutPolicy"), call.body(_Policy).policy
     text = "" if policy is None else policy if isinstance(policy, str) else msgspec.json.encode(policy).decode()
@@ -80,7 +80,7 @@ async def put_policy(call: Call) -> Answer:
 
 
 @operation("PUT", *_everywhere("role-binding"))
-async def put_role_binding(call: Call) -> Answer:
+async def put_role_binding(call: Call) -> Response:
     """Replace the principals of one role at one level. Its policy and its other roles stay."""
     resource, asked = (await call.resource()).require("PutPolicy"), call.body(_Binding)
     if asked.role not in policies.ROLES:
@@ -96,17 +96,17 @@ async def put_role_binding(call: Call) -> Answer:
 
 
 @operation("GET", *_everywhere("effective-policy"))
-async def get_effective_policy(call: Call) -> Answer:
+async def get_effective_policy(call: Call) -> Response:
     """All policies that apply, from the warehouse down; and the roles of this level."""
     resource = (await call.resource()).require("GetPolicy")
     applying = policies.documents(resource.name, resource.levels)
     found = [{"level": level, "policy": msgspec.Raw(document.encode())} for level, document, _ in applying]
     lends = resource.levels[0].storage_key is not None
-    return json_answer(200, {"policies": found, "roles": resource.entry.roles, "has-storage-key": lends})
+    return json_response(200, {"policies": found, "roles": resource.entry.roles, "has-storage-key": lends})
 
 
 @operation("POST", "/simulate-policy")
-async def simulate_policy(call: Call) -> Answer:
+async def simulate_policy(call: Call) -> Response:
     """The decision if another principal sent a request from where the caller is, and its reason."""
     (await call.resource()).require("GetPolicy")
     asked = call.body(_Question)
@@ -117,11 +117,11 @@ async def simulate_policy(call: Call) -> Answer:
     other = dataclasses.replace(call.warehouse, identity=await _identity(call, normalised(asked.principal)))
     resource = await Resource.find(other, kind, name and checked(name))
     verdict, filters = resource.decide(action), [each.id for each in resource.filters]
-    return json_answer(200, {"decision": verdict.outcome, "reason": verdict.reason, "data-filters": filters})
+    return json_response(200, {"decision": verdict.outcome, "reason": verdict.reason, "data-filters": filters})
 
 
 @operation("PUT", "/catalog/storage-key")
-async def put_storage_key(call: Call) -> Answer:
+async def put_storage_key(call: Call) -> Response:
     """Let the catalog lend the rights of the key that signed this request, which must be the owner's."""
     if not call.warehouse.is_owner:
         raise Forbidden("only the account that owns the bucket can set the storage key")
@@ -131,47 +131,49 @@ async def put_storage_key(call: Call) -> Answer:
 
 
 @operation("DELETE", "/catalog/storage-key")
-async def delete_storage_key(call: Call) -> Answer:
+async def delete_storage_key(call: Call) -> Response:
     """Stop lending."""
     await call.edit(await call.resource(), "PutPolicy", lambda entry: replace(entry, storage_key=None))
     return NO_CONTENT
 
 
 @operation("GET", *_everywhere("tags"))
-async def get_tags(call: Call) -> Answer:
+async def get_tags(call: Call) -> Response:
     """The tags of one level, and those that conditions see there."""
     resource = (await call.resource()).require("GetTags")
-    return json_answer(200, {"tags": resource.entry.tags, "effective-tags": resource.tags})
+    return json_response(200, {"tags": resource.entry.tags, "effective-tags": resource.tags})
 
 
 @operation("PUT", *_everywhere("tags"))
-async def put_tags(call: Call) -> Answer:
+async def put_tags(call: Call) -> Response:
     """Replace the tags of one level."""
     await call.edit(await call.resource(), "PutTags", lambda entry: replace(entry, tags=call.body(_Tags).tags))
     return NO_CONTENT
 
 
 @operation("GET", NAMESPACE + "/quota")
-async def get_quota(call: Call) -> Answer:
+async def get_quota(call: Call) -> Response:
     """How many tables and views a namespace may have, and has."""
     entry = (await call.resource()).require("LoadNamespace").entry
-    return json_answer(200, {"max-tables": entry.members_max, "tables": entry.members})
+    return json_response(200, {"max-tables": entry.members_max, "tables": entry.members})
 
 
 @operation("PUT", NAMESPACE + "/quota")
-async def put_quota(call: Call) -> Answer:
+async def put_quota(call: Call) -> Response:
     """Set the quota; null removes it."""
     return await _limit(call, lambda entry: replace(entry, members_max=call.body(_Quota).max_tables))
 
 
 @operation("GET", NAMESPACE + "/encryption-policy")
-async def get_encryption_policy(call: Call) -> Answer:
+async def get_encryption_policy(call: Call) -> Response:
     """Where the tables of a namespace must be."""
-    return json_answer(200, _Encryption((await call.resource()).require("LoadNamespace").entry.location_prefix or None))
+    return json_response(
+        200, _Encryption((await call.resource()).require("LoadNamespace").entry.location_prefix or None)
+    )
 
 
 @operation("PUT", NAMESPACE + "/encryption-policy")
-async def put_encryption_policy(call: Call) -> Answer:
+async def put_encryption_policy(call: Call) -> Response:
     """Require new tables to be below a prefix, such as one for which the bucket's policy demands encryption."""
 
     def edited(entry: Entry) -> Entry:
@@ -183,7 +185,7 @@ async def put_encryption_policy(call: Call) -> Answer:
 
 
 @operation("POST", TABLE + "/data-filters")
-async def create_data_filter(call: Call) -> Answer:
+async def create_data_filter(call: Call) -> Response:
     """Hide rows or columns from some principals. Columns that are added later are hidden, too."""
     table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
     denial = policies.parse(policies.of_role("TableReader", asked.principals, "Deny"), "the filter")
@@ -206,17 +208,17 @@ async def create_data_filter(call: Call) -> Answer:
         return replace(entry, filters=(*entry.filters, new))
 
     await call.edit(table, "PutDataFilter", added)
-    return json_answer(200, new)
+    return json_response(200, new)
 
 
 @operation("GET", TABLE + "/data-filters")
-async def list_data_filters(call: Call) -> Answer:
+async def list_data_filters(call: Call) -> Response:
     """The data filters of a table."""
-    return json_answer(200, {"filters": (await call.resource()).require("GetPolicy").entry.filters})
+    return json_response(200, {"filters": (await call.resource()).require("GetPolicy").entry.filters})
 
 
 @operation("DELETE", TABLE + "/data-filters/{id}")
-async def delete_data_filter(call: Call) -> Answer:
+async def delete_data_filter(call: Call) -> Response:
     """Remove a data filter."""
 
     def removed(entry: Entry) -> Entry:
@@ -236,7 +238,7 @@ async def _bindings(call: Call, document: str) -> Bindings:
     return await bind(policy, call.catalog.directory.stored_account)
 
 
-async def _limit(call: Call, edited: Callable[[Entry], Entry]) -> Answer:
+async def _limit(call: Call, edited: Callable[[Entry], Entry]) -> Response:
     """This needs the right on the whole warehouse: the owner of a namespace could grant itself any other."""
     (await Resource.find(call.warehouse, "namespace", ())).require("PutLimits")
     await call.edit(await call.resource(), "PutLimits", edited)

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.errors import Forbidden, NoSuchFile
 from impl.api.iceberg.operations import delegation
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
@@ -29,13 +29,13 @@ _GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")
 
 
 @operation("GET", TABLE, VIEW)
-async def load(call: Call) -> Answer:
+async def load(call: Call) -> Response:
     """A table or a view with its metadata; 304 if the client has that already."""
     resource = await call.resource()
     files, location = await visible(resource)
     files.at(location).require("s3:GetObject", location)
     if (etag := _etag(call, location)) in (call.request.header(b"if-none-match") or ""):
-        return Answer(304, (("ETag", etag),))
+        return Response(304, (("ETag", etag),))
     if call.query.get("snapshots") == "refs" and resource.kind == "table":
         job = partial(jobs.only_referenced_snapshots, location)
         version = Version(location, await call.catalog.run(job, JobFiles(files.at(location))))
@@ -45,41 +45,41 @@ async def load(call: Call) -> Answer:
 
 
 @operation("GET", TABLE + "/credentials")
-async def load_credentials(call: Call) -> Answer:
+async def load_credentials(call: Call) -> Response:
     """New credentials for a table's files."""
     table = await call.resource()
     files, _ = await visible(table)
-    return json_answer(200, _stored(call, files, await delegation.vended(table, files)), (delegation.NO_STORE,))
+    return json_response(200, _stored(call, files, await delegation.vended(table, files)), (delegation.NO_STORE,))
 
 
 @operation("POST", TABLE + "/sign")
-async def sign_request(call: Call) -> Answer:
+async def sign_request(call: Call) -> Response:
     """Sign one S3 request for a file of a table, which may be staged."""
     table, asked = (await call.resource()).require("LoadTable"), call.body(delegation.Unsigned)
     generated = _GENERATED.match(asked.location) if table.found is None else None
     if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
         table = table.having(Entry("table", location=generated[0], is_managed=True)).require("CreateTable")
     files, _ = await visible(table)
-    return json_answer(200, await delegation.signed(table, files, asked), (delegation.NO_STORE,))
+    return json_response(200, await delegation.signed(table, files, asked), (delegation.NO_STORE,))
 
 
 @operation("POST", TABLE + "/plan")
-async def plan_table_scan(call: Call) -> Answer:
+async def plan_table_scan(call: Call) -> Response:
     """All files that a scan must read, in this one answer."""
     files, location = await visible(await call.resource())
     job = partial(jobs.plan_scan, location, call.body(Json), call.request.request_id)
-    return json_answer(200, msgspec.Raw(await call.catalog.run(job, JobFiles(files.at(location), files))))
+    return json_response(200, msgspec.Raw(await call.catalog.run(job, JobFiles(files.at(location), files))))
 
 
 @operation("DELETE", TABLE + "/plan/{plan-id}")
-async def cancel_planning(call: Call) -> Answer:
+async def cancel_planning(call: Call) -> Response:
     """Clients release each plan after use. The server has kept nothing."""
     (await call.resource()).require("LoadTable")
     return NO_CONTENT
 
 
 @operation("POST", TABLE + "/metrics")
-async def report_metrics(call: Call) -> Answer:
+async def report_metrics(call: Call) -> Response:
     """Count an engine's report of a scan or a commit."""
     (await call.resource()).require("LoadTable")
     kind = call.body(Json).get("report-type")
@@ -111,7 +111,7 @@ def copies_of(table: Resource) -> str:
     return f"{table.base_location}/_filtered/{_digest(table.entry.location)}"
 
 
-async def loaded(call: Call, resource: Resource, files: Files, version: Version) -> Answer:
+async def loaded(call: Call, resource: Resource, files: Files, version: Version) -> Response:
     """The answer with a table or view, and the access to its files that the client asks for."""
     wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
     if "vended-credentials" in wanted:
@@ -121,7 +121,7 @@ async def loaded(call: Call, resource: Resource, files: Files, version: Version)
         namespace, table = (quote(SEPARATOR.join(part), safe="") for part in (resource.name[:-1], resource.name[-1:]))
         url = f"v1/{files.bucket.name}{TABLE.format(namespace=namespace, table=table)}/sign"
         access = {"config": delegation.REMOTE_SIGNING | {"s3.signer.endpoint": url}}
-    return json_answer(200, version.fields | access, (("ETag", _etag(call, version.location)), delegation.NO_STORE))
+    return json_response(200, version.fields | access, (("ETag", _etag(call, version.location)), delegation.NO_STORE))
 
 
 def _stored(call: Call, files: Files, config: dict[str, str]) -> Json:

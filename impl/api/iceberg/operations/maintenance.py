@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.errors import CatalogError, CommitFailed, NoSuchFile
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, Call, operation
 from impl.api.iceberg.operations.commits import Version, after_commit, apply
@@ -28,22 +28,22 @@ class _Scheduled(Plan, frozen=True, kw_only=True):
 
 
 @operation("POST", TABLE + "/maintenance")
-async def run_maintenance(call: Call) -> Answer:
+async def run_maintenance(call: Call) -> Response:
     """Maintain a table now."""
-    return json_answer(200, await maintain((await call.resource()).require(ACTION), call.body(Plan)))
+    return json_response(200, await maintain((await call.resource()).require(ACTION), call.body(Plan)))
 
 
 @operation("GET", TABLE + "/maintenance")
-async def get_maintenance(call: Call) -> Answer:
+async def get_maintenance(call: Call) -> Response:
     """The size of a table, and its schedule."""
     table = await call.resource()
     totals, schedule = (await _summary(table, await table.metadata_file())).totals, table.entry.schedule
     shown = schedule and {"plan": schedule.plan, "every-s": schedule.every_s, "due-ms": schedule.due_ms}
-    return json_answer(200, {**totals, "schedule": shown})
+    return json_response(200, {**totals, "schedule": shown})
 
 
 @operation("PUT", TABLE + "/maintenance")
-async def put_schedule(call: Call) -> Answer:
+async def put_schedule(call: Call) -> Response:
     """Have a table maintained regularly, with the rights of the key that signed this request."""
     table, asked = (await call.resource()).require(ACTION), call.body(_Scheduled)
     plan = Plan(**{field: getattr(asked, field) for field in Plan.__struct_fields__})
@@ -53,7 +53,7 @@ async def put_schedule(call: Call) -> Answer:
 
 
 @operation("DELETE", TABLE + "/maintenance")
-async def delete_schedule(call: Call) -> Answer:
+async def delete_schedule(call: Call) -> Response:
     """End the regular maintenance of a table."""
     await call.edit(await call.resource(), ACTION, lambda entry: replace(entry, schedule=None))
     return NO_CONTENT

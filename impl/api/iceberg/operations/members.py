@@ -7,7 +7,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.iceberg.errors import AlreadyExists, CatalogError
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.api.iceberg.operations.commits import (
@@ -49,7 +49,7 @@ class _Renaming(msgspec.Struct, frozen=True):
 
 
 @operation("HEAD", NAMESPACE, TABLE, VIEW)
-async def exists(call: Call) -> Answer:
+async def exists(call: Call) -> Response:
     """Is there such a namespace, table or view?"""
     resource = await call.resource()
     _ = resource.require(f"Load{resource.kind.title()}").entry
@@ -57,7 +57,7 @@ async def exists(call: Call) -> Answer:
 
 
 @operation("GET", NAMESPACE + "/tables", NAMESPACE + "/views")
-async def list_members(call: Call) -> Answer:
+async def list_members(call: Call) -> Response:
     """The names of a namespace's tables, or of its views."""
     kind, start = _kind(call), call.warehouse.member_path((*call.namespace, ""))
     _ = (await call.resource()).require(f"List{kind.title()}s").entry
@@ -72,7 +72,7 @@ async def list_members(call: Call) -> Answer:
 
 
 @operation("POST", NAMESPACE + "/tables", NAMESPACE + "/views")
-async def create(call: Call) -> Answer:
+async def create(call: Call) -> Response:
     """Create a table or a view. A staged table is only described; its first commit creates it."""
     kind, asked, catalog = _kind(call), call.body(_New), call.catalog
     action = f"Create{kind.title()}"
@@ -98,7 +98,7 @@ async def create(call: Call) -> Answer:
 
 
 @operation("POST", NAMESPACE + "/register", NAMESPACE + "/register-view")
-async def register(call: Call) -> Answer:
+async def register(call: Call) -> Response:
     """Add a table or a view whose metadata the caller can read with its own rights in the bucket."""
     kind, asked = _kind(call), call.body(_Existing)
     named = (await call.find(kind, (*call.namespace, asked.name))).require(f"Create{kind.title()}")
@@ -135,7 +135,7 @@ async def register(call: Call) -> Answer:
 
 
 @operation("POST", "/tables/rename", "/views/rename")
-async def rename(call: Call) -> Answer:
+async def rename(call: Call) -> Response:
     """Rename a table or a view, also into another namespace, atomically. Its policies and filters go with it."""
     kind, asked = _kind(call), call.body(_Renaming)
     actions = (f"Load{kind.title()}", f"Rename{kind.title()}")
@@ -160,7 +160,7 @@ async def rename(call: Call) -> Answer:
 
 
 @operation("DELETE", TABLE, VIEW)
-async def drop(call: Call) -> Answer:
+async def drop(call: Call) -> Response:
     """Remove a table or a view from the catalog; with purgeRequested=true, then delete its files."""
     named, purges = await call.resource(), call.query.get("purgeRequested", "").lower() == "true"
     action = f"Drop{named.kind.title()}"
@@ -200,7 +200,7 @@ async def _stage(call: Call, table: Resource) -> None:
         await call.catalog.store.change(path, note)
 
 
-async def _added(call: Call, new: Resource, add: Callable[[Transaction[Entry]], Awaitable[Version]]) -> Answer:
+async def _added(call: Call, new: Resource, add: Callable[[Transaction[Entry]], Awaitable[Version]]) -> Response:
     files = await new.files(f"Create{new.kind.title()}")
     if (version := await call.change(new.parent_path, add)) is not None:
         return await loaded(call, new, files, version)

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import msgspec
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Answer, json_answer
+from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.errors import AlreadyExists, NamespaceNotEmpty, NoSuchNamespace, Unprocessable
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, Call, operation, split
 from impl.services.catalog.entries import Entry, Name, decoded, dotted
@@ -24,7 +24,7 @@ class _NewProperties(msgspec.Struct, frozen=True):
 
 
 @operation("GET", "/namespaces")
-async def list_namespaces(call: Call) -> Answer:
+async def list_namespaces(call: Call) -> Response:
     """The namespaces directly below the warehouse, or below a parent."""
     name = split(call.query.get("parent", "").replace("+", "%2B"))  # some clients encode it twice
     parent = (await Resource.find(call.warehouse, "namespace", name)).require("ListNamespaces")
@@ -34,7 +34,7 @@ async def list_namespaces(call: Call) -> Answer:
 
 
 @operation("POST", "/namespaces")
-async def create_namespace(call: Call) -> Answer:
+async def create_namespace(call: Call) -> Response:
     """Create a namespace, with properties."""
     asked = call.body(_NewNamespace)
     namespace = (await call.find("namespace", asked.namespace)).require("CreateNamespace")
@@ -45,18 +45,18 @@ async def create_namespace(call: Call) -> Answer:
         transaction.put(namespace.path, Entry("namespace", properties=asked.properties or {}))
 
     await call.change(namespace.path, create)
-    return json_answer(200, {"namespace": namespace.name, "properties": asked.properties or {}})
+    return json_response(200, {"namespace": namespace.name, "properties": asked.properties or {}})
 
 
 @operation("GET", NAMESPACE)
-async def load_namespace_metadata(call: Call) -> Answer:
+async def load_namespace_metadata(call: Call) -> Response:
     """The properties of a namespace."""
     namespace = (await call.resource()).require("LoadNamespace")
-    return json_answer(200, {"namespace": namespace.name, "properties": namespace.entry.properties})
+    return json_response(200, {"namespace": namespace.name, "properties": namespace.entry.properties})
 
 
 @operation("DELETE", NAMESPACE)
-async def drop_namespace(call: Call) -> Answer:
+async def drop_namespace(call: Call) -> Response:
     """Remove an empty namespace."""
     namespace = (await call.resource()).require("DropNamespace")
     has_children = await anext(_children(namespace), None) is not None
@@ -71,7 +71,7 @@ async def drop_namespace(call: Call) -> Answer:
 
 
 @operation("POST", NAMESPACE + "/properties")
-async def update_properties(call: Call) -> Answer:
+async def update_properties(call: Call) -> Response:
     """Set and remove properties."""
     asked = call.body(_NewProperties)
     updates, removals = asked.updates or {}, set(asked.removals or ())
@@ -83,7 +83,9 @@ async def update_properties(call: Call) -> Answer:
 
     before = await call.edit(await call.resource(), "UpdateNamespace", edited)
     missing = removals.difference(removals if before is None else before.properties)
-    return json_answer(200, {"updated": [*updates], "removed": sorted(removals - missing), "missing": sorted(missing)})
+    return json_response(
+        200, {"updated": [*updates], "removed": sorted(removals - missing), "missing": sorted(missing)}
+    )
 
 
 async def _children(parent: Resource, after: str = "") -> AsyncIterator[tuple[str, Name]]:

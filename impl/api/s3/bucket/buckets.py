@@ -16,11 +16,11 @@ from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
 from impl.api.bucket_registers import write_bucket
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.quotas import Quotas
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.bucket_guard import BucketGuard
-from impl.api.s3.call import Call, owner_of, xml_answer
+from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import acls, shapes, xml, xml_requests
 from impl.api.s3.wire.errors import (
@@ -40,7 +40,7 @@ from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
-BUCKETS_AT_ONCE_MAX: Final = 1000
+BUCKET_CONCURRENCY: Final = 1000
 _NAMESPACE: Final = "x-amz-bucket-namespace"
 _OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
 _ABSENT: Final = Condition("absent")
@@ -81,7 +81,7 @@ class Buckets:
             raise NoSuchBucket(BucketName=name)
         return self._of_account(registers.of_head(name, head))
 
-    async def create(self, call: Call) -> Answer:
+    async def create(self, call: Call) -> Response:
         """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_made_again`."""
         name = call.bucket
         self._check_namespace(call)
@@ -118,7 +118,7 @@ class Buckets:
         if written.outcome == "refused":
             await self._made_again(bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
         call.request.written = written
-        return Answer(200, (("Location", f"/{name}"),))
+        return Response(200, (("Location", f"/{name}"),))
 
     def _check_namespace(self, call: Call) -> None:
         """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
@@ -154,17 +154,17 @@ class Buckets:
         if self._region != "us-east-1" or not has_all:
             raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
 
-    async def delete(self, call: Call) -> Answer:
+    async def delete(self, call: Call) -> Response:
         """DeleteBucket, if it is empty."""
         await self.guard.delete(call.bucket, call.request.request_id, call.found.creation_id)
-        return Answer(204)
+        return Response(204)
 
-    async def head(self, call: Call) -> Answer:
+    async def head(self, call: Call) -> Response:
         """HeadBucket."""
         bucket = call.found
-        return Answer(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
+        return Response(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
 
-    async def list(self, call: Call) -> Answer:
+    async def list(self, call: Call) -> Response:
         """ListBuckets: the buckets that the requester owns, all or a page of them."""
         arguments = call.arguments
         prefix = arguments.get("prefix", "")
@@ -181,7 +181,7 @@ class Buckets:
         token = listing.encode_token(buckets[-1].name) if more else None
         entries = [shapes.BucketEntry(bucket.name, bucket.created_ms, bucket.region) for bucket in buckets]
         listed = shapes.ListedBuckets(owner_of(identity.owner), entries, prefix or None, token)
-        return xml_answer(xml.list_buckets(listed))
+        return xml_response(xml.list_buckets(listed))
 
     def _shown_to(self, call: Call) -> Callable[[Bucket], bool]:
         """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
@@ -204,7 +204,7 @@ class Buckets:
         buckets: Sequence[Bucket] = ()
         while most is None or len(buckets) <= most:
             page = await self._node.list(
-                START + prefix, BUCKETS_AT_ONCE_MAX, None if after is None else START + after, False
+                START + prefix, BUCKET_CONCURRENCY, None if after is None else START + after, False
             )
             found = (self._of_account(registers.of_head(path.removeprefix(START), head)) for path, head in page.items)
             buckets = (*buckets, *filter(is_shown, found))
@@ -225,10 +225,10 @@ class Buckets:
         account = self.account_of(bucket.owner)
         return bucket if account == bucket.owner else msgspec.structs.replace(bucket, owner=account)
 
-    async def location(self, call: Call) -> Answer:
+    async def location(self, call: Call) -> Response:
         """GetBucketLocation. An empty location means us-east-1."""
         region = call.found.region
-        return xml_answer(xml.location_constraint(region))
+        return xml_response(xml.location_constraint(region))
 
 
 def _object_lock(call: Call) -> ObjectLockConfiguration | None:

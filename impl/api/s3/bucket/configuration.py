@@ -13,9 +13,9 @@ from impl.access import bucket as registers
 from impl.access.arns import account_id
 from impl.access.authorizer import check_owner
 from impl.access.bucket import Bucket, Tag
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.wire import control, xml, xml_requests
 from impl.api.s3.wire.cors import check_rules
 from impl.api.s3.wire.errors import (
@@ -45,61 +45,61 @@ class Configuration:
         self._buckets = buckets
         self._clock = clock
 
-    async def versioning(self, call: Call) -> Answer:
+    async def versioning(self, call: Call) -> Response:
         """GetBucketVersioning."""
-        return xml_answer(xml.versioning_configuration(call.found.versioning or None))
+        return xml_response(xml.versioning_configuration(call.found.versioning or None))
 
-    async def put_versioning(self, call: Call) -> Answer:
+    async def put_versioning(self, call: Call) -> Response:
         """PutBucketVersioning."""
         status = xml_requests.versioning_configuration(await call.document())
         return await self.changed(call, status, lambda bucket: msgspec.structs.replace(bucket, versioning=status))
 
-    async def cors(self, call: Call) -> Answer:
+    async def cors(self, call: Call) -> Response:
         """GetBucketCors."""
         if not call.found.documents.cors:
             raise NoSuchCORSConfiguration(BucketName=call.bucket)
-        return xml_answer(xml.cors_configuration(call.found.documents.cors))
+        return xml_response(xml.cors_configuration(call.found.documents.cors))
 
-    async def put_cors(self, call: Call) -> Answer:
+    async def put_cors(self, call: Call) -> Response:
         """PutBucketCors."""
         rules = xml_requests.cors_configuration(await call.document())
         check_rules(rules)
         return await self.put_documents(call, 200, cors=rules)
 
-    async def delete_cors(self, call: Call) -> Answer:
+    async def delete_cors(self, call: Call) -> Response:
         """DeleteBucketCors."""
         return await self.put_documents(call, 204, cors=())
 
-    async def tagging(self, call: Call) -> Answer:
+    async def tagging(self, call: Call) -> Response:
         """GetBucketTagging."""
         if not call.found.documents.tags:
             raise NoSuchTagSet(BucketName=call.bucket)
-        return xml_answer(xml.tagging(call.found.documents.tags))
+        return xml_response(xml.tagging(call.found.documents.tags))
 
-    async def put_tagging(self, call: Call) -> Answer:
+    async def put_tagging(self, call: Call) -> Response:
         """PutBucketTagging."""
         tags = xml_requests.tagging(await call.document(), BUCKET_TAGS_MAX)
         return await self.put_documents(call, 204, tags=tags)
 
-    async def delete_tagging(self, call: Call) -> Answer:
+    async def delete_tagging(self, call: Call) -> Response:
         """DeleteBucketTagging."""
         return await self.put_documents(call, 204, tags=())
 
-    async def resource_tags(self, call: Call) -> Answer:
+    async def resource_tags(self, call: Call) -> Response:
         """ListTagsForResource."""
         _check_account(call)
-        return xml_answer(xml.resource_tags(call.found.documents.tags))
+        return xml_response(xml.resource_tags(call.found.documents.tags))
 
-    async def tag(self, call: Call) -> Answer:
+    async def tag(self, call: Call) -> Response:
         """TagResource: adds or replaces some tags, and keeps the others."""
         added = xml_requests.tag_resource(await call.document())
         return await self._change_tags(call, tuple(tag.key for tag in added), added)
 
-    async def untag(self, call: Call) -> Answer:
+    async def untag(self, call: Call) -> Response:
         """UntagResource."""
         return await self._change_tags(call, control.tag_keys(call.request.query), ())
 
-    async def _change_tags(self, call: Call, removed: tuple[str, ...], added: tuple[Tag, ...]) -> Answer:
+    async def _change_tags(self, call: Call, removed: tuple[str, ...], added: tuple[Tag, ...]) -> Response:
         def edit(bucket: Bucket) -> Bucket:
             kept = (tag for tag in bucket.documents.tags if tag.key not in removed)
             documents = msgspec.structs.replace(bucket.documents, tags=check_tags((*kept, *added), BUCKET_TAGS_MAX))
@@ -108,7 +108,7 @@ class Configuration:
         _check_account(call)
         return await self.changed(call, (removed, added), edit, 204)
 
-    async def put_documents(self, call: Call, status: int, **given: object) -> Answer:
+    async def put_documents(self, call: Call, status: int, **given: object) -> Response:
         """Replace these fields of the bucket's `Documents`, and answer with this status."""
 
         def edit(bucket: Bucket) -> Bucket:
@@ -117,7 +117,7 @@ class Configuration:
 
         return await self.changed(call, given, edit, status)
 
-    async def changed(self, call: Call, wanted: object, edit: Edit, status: int = 200) -> Answer:
+    async def changed(self, call: Call, wanted: object, edit: Edit, status: int = 200) -> Response:
         """Change the bucket. Raises OperationAborted if it was recreated, Overloaded after too many conflicts."""
         async with self._buckets.changes.turn(registers.path_of(call.bucket)) as has_waited:
             found = await self._buckets.require(call.bucket) if has_waited else call.found
@@ -125,7 +125,7 @@ class Configuration:
 
     async def _changed_in_turn(
         self, call: Call, found: Bucket, write_id: str | None, edit: Edit, status: int
-    ) -> Answer:
+    ) -> Response:
         for _ in range(TRIES_MAX):
             if not found.is_same(call.found):
                 raise OperationAborted()
@@ -141,7 +141,7 @@ class Configuration:
                 attributes=registers.attributes(changed),
             )
             if written.outcome != "refused":
-                return Answer(status)
+                return Response(status)
             found = await self._buckets.require(call.bucket)
         raise Overloaded(f"the bucket {call.bucket!r} is being changed too often; try again")
 

@@ -6,7 +6,7 @@ pages must be able to read refusals too.
 
 from collections.abc import Callable
 
-from impl.api.http.exchange import Answer, HeaderPairs, Request
+from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire import cors
 from impl.api.s3.wire.errors import CorsForbidden, NoSuchBucket
@@ -20,7 +20,7 @@ class CrossOrigin:
         self._buckets = buckets
         self._bucket_of = bucket_of
 
-    async def preflight(self, request: Request) -> Answer:
+    async def preflight(self, request: Request) -> Response:
         """The answer to OPTIONS. Raises BadRequest, CorsForbidden."""
         if (name := self._bucket_of(request)) is None:
             raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
@@ -29,7 +29,7 @@ class CrossOrigin:
         except NoSuchBucket:
             raise CorsForbidden("CORSResponse: Bucket not found", Method=request.method) from None
         names = (b"origin", b"access-control-request-method", b"access-control-request-headers")
-        return Answer(200, _titled(cors.preflight(bucket.documents.cors, *map(request.header, names))))
+        return Response(200, _titled(cors.preflight(bucket.documents.cors, *map(request.header, names))))
 
     async def headers(self, request: Request) -> HeaderPairs:
         """The CORS headers for the answer to any other request."""

@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3.bucket import listing
-from impl.api.s3.call import Call, object_path, owner_of, xml_answer
+from impl.api.s3.call import Call, object_path, owner_of, xml_response
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.versions import spelled
@@ -47,7 +47,7 @@ class Lists:
     def __init__(self, node: ObjectNode) -> None:
         self._node = node
 
-    async def version_1(self, call: Call) -> Answer:
+    async def version_1(self, call: Call) -> Response:
         """ListObjects."""
         arguments = call.arguments
         url_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
@@ -58,7 +58,7 @@ class Lists:
         keys = await listing.list_keys(
             self._source(call.bucket), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=most
         )
-        return xml_answer(
+        return xml_response(
             xml.list_objects(
                 shapes.ListedObjects(
                     call.bucket,
@@ -74,7 +74,7 @@ class Lists:
             )
         )
 
-    async def version_2(self, call: Call) -> Answer:
+    async def version_2(self, call: Call) -> Response:
         """ListObjectsV2."""
         if call.arguments["list-type"] != "2":
             raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
@@ -92,7 +92,7 @@ class Lists:
         )
         following = None if keys.next_marker is None else listing.encode_token(keys.next_marker)
         who = owner_of(bucket.owner) if arguments.get("fetch-owner", "").lower() == "true" else None
-        return xml_answer(
+        return xml_response(
             xml.list_objects_v2(
                 shapes.ListedObjectsV2(
                     call.bucket,
@@ -109,7 +109,7 @@ class Lists:
             )
         )
 
-    async def versions(self, call: Call) -> Answer:
+    async def versions(self, call: Call) -> Response:
         """ListObjectVersions: all versions and delete markers of each key, newest first."""
         arguments = call.arguments
         url_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
@@ -127,7 +127,7 @@ class Lists:
         )
         who = owner_of(bucket.owner)
         entries = [_version(key, spelled, listed, who) for key, spelled, listed in page.items]
-        return xml_answer(
+        return xml_response(
             xml.list_versions(
                 shapes.ListedVersions(
                     call.bucket,

@@ -13,10 +13,10 @@ from impl.access.bucket import Bucket
 from impl.access.iam.bindings import bind
 from impl.access.iam.directory import Directory
 from impl.access.policy import parse
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import documents
 from impl.api.s3.bucket.configuration import Configuration
-from impl.api.s3.call import Call, owner_of, xml_answer
+from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.wire import acls, xml, xml_structs
 from impl.api.s3.wire.errors import (
     AccessDenied,
@@ -45,11 +45,11 @@ class Permissions:
         self._configuration = configuration
         self._directory = directory
 
-    async def acl(self, call: Call) -> Answer:
+    async def acl(self, call: Call) -> Response:
         """GetBucketAcl."""
-        return xml_answer(xml.access_control_policy(owner_of(call.found.owner), call.found.acl))
+        return xml_response(xml.access_control_policy(owner_of(call.found.owner), call.found.acl))
 
-    async def put_acl(self, call: Call) -> Answer:
+    async def put_acl(self, call: Call) -> Response:
         """PutBucketAcl."""
         document = await call.document(required=False)
 
@@ -58,16 +58,16 @@ class Permissions:
 
         return await self._configuration.changed(call, edit(call.found).acl, edit)
 
-    async def policy(self, call: Call) -> Answer:
+    async def policy(self, call: Call) -> Response:
         """GetBucketPolicy: returned exactly as it was put."""
         document = _policy_of(call)
-        return Answer(200, (("Content-Type", "application/json"),), document, len(document))
+        return Response(200, (("Content-Type", "application/json"),), document, len(document))
 
-    async def policy_status(self, call: Call) -> Answer:
+    async def policy_status(self, call: Call) -> Response:
         """GetBucketPolicyStatus."""
-        return xml_answer(xml.policy_status(parse(_policy_of(call), call.bucket).is_public))
+        return xml_response(xml.policy_status(parse(_policy_of(call), call.bucket).is_public))
 
-    async def put_policy(self, call: Call) -> Answer:
+    async def put_policy(self, call: Call) -> Response:
         """PutBucketPolicy."""
         document = await call.document()
         policy = parse(document, call.bucket)
@@ -82,37 +82,37 @@ class Permissions:
 
         return await self._configuration.changed(call, document, edit, 204)
 
-    async def delete_policy(self, call: Call) -> Answer:
+    async def delete_policy(self, call: Call) -> Response:
         """DeleteBucketPolicy."""
         return await self._configuration.put_documents(call, 204, policy="", policy_bindings=())
 
-    async def block(self, call: Call) -> Answer:
+    async def block(self, call: Call) -> Response:
         """GetPublicAccessBlock."""
         if call.found.documents.public_access_block is None:
             raise NoSuchPublicAccessBlockConfiguration(BucketName=call.bucket)
-        return xml_answer(xml_structs.write(call.found.blocked))
+        return xml_response(xml_structs.write(call.found.blocked))
 
-    async def put_block(self, call: Call) -> Answer:
+    async def put_block(self, call: Call) -> Response:
         """PutPublicAccessBlock."""
         block = await documents.read_as(call, PublicAccessBlockConfiguration)
         return await self._configuration.put_documents(call, 200, public_access_block=block)
 
-    async def delete_block(self, call: Call) -> Answer:
+    async def delete_block(self, call: Call) -> Response:
         """DeletePublicAccessBlock."""
         return await self._configuration.put_documents(call, 204, public_access_block=None)
 
-    async def ownership(self, call: Call) -> Answer:
+    async def ownership(self, call: Call) -> Response:
         """GetBucketOwnershipControls."""
         if not (ownership := call.found.documents.ownership):
             raise OwnershipControlsNotFound(BucketName=call.bucket)
-        return xml_answer(xml_structs.write(OwnershipControls(OwnershipRule(ownership))))
+        return xml_response(xml_structs.write(OwnershipControls(OwnershipRule(ownership))))
 
-    async def put_ownership(self, call: Call) -> Answer:
+    async def put_ownership(self, call: Call) -> Response:
         """PutBucketOwnershipControls."""
         wanted = (await documents.read_as(call, OwnershipControls)).rule.object_ownership
         return await self._configuration.changed(call, wanted, lambda bucket: acls.with_ownership(bucket, wanted))
 
-    async def delete_ownership(self, call: Call) -> Answer:
+    async def delete_ownership(self, call: Call) -> Response:
         """DeleteBucketOwnershipControls."""
         return await self._configuration.put_documents(call, 204, ownership="")
 

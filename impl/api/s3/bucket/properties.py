@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from impl.api.http.exchange import Answer, HeaderPairs
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import documents
 from impl.api.s3.bucket.configuration import Configuration
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.wire import errors, properties, xml_structs
 from impl.api.s3.wire.properties import AccelerateConfiguration, RequestPaymentConfiguration
 
@@ -18,50 +18,50 @@ class Properties:
     def __init__(self, configuration: Configuration) -> None:
         self._put = configuration.put_documents
 
-    async def encryption(self, call: Call) -> Answer:
+    async def encryption(self, call: Call) -> Response:
         """GetBucketEncryption. Unlike at AWS, a new bucket has no default."""
         if (rule := call.found.documents.encryption) is None:
             raise errors.ServerSideEncryptionConfigurationNotFound(BucketName=call.bucket)
-        return xml_answer(properties.write_encryption(rule))
+        return xml_response(properties.write_encryption(rule))
 
-    async def put_encryption(self, call: Call) -> Answer:
+    async def put_encryption(self, call: Call) -> Response:
         """PutBucketEncryption. It applies to objects and uploads that begin after it."""
         return await self._put(call, 200, encryption=await documents.read(call, properties.read_encryption))
 
-    async def delete_encryption(self, call: Call) -> Answer:
+    async def delete_encryption(self, call: Call) -> Response:
         """DeleteBucketEncryption."""
         return await self._put(call, 204, encryption=None)
 
-    async def website(self, call: Call) -> Answer:
+    async def website(self, call: Call) -> Response:
         """GetBucketWebsite."""
         if (website := call.found.documents.website) is None:
             raise errors.NoSuchWebsiteConfiguration(BucketName=call.bucket)
-        return xml_answer(xml_structs.write(website))
+        return xml_response(xml_structs.write(website))
 
-    async def put_website(self, call: Call) -> Answer:
+    async def put_website(self, call: Call) -> Response:
         """PutBucketWebsite."""
         return await self._put(call, 200, website=await documents.read(call, properties.read_website))
 
-    async def delete_website(self, call: Call) -> Answer:
+    async def delete_website(self, call: Call) -> Response:
         """DeleteBucketWebsite."""
         return await self._put(call, 204, website=None)
 
-    async def payer(self, call: Call) -> Answer:
+    async def payer(self, call: Call) -> Response:
         """GetBucketRequestPayment."""
         payment = RequestPaymentConfiguration("Requester" if call.found.documents.requester_pays else "BucketOwner")
-        return xml_answer(xml_structs.write(payment))
+        return xml_response(xml_structs.write(payment))
 
-    async def put_payer(self, call: Call) -> Answer:
+    async def put_payer(self, call: Call) -> Response:
         """PutBucketRequestPayment."""
         payment = await documents.read_as(call, RequestPaymentConfiguration)
         return await self._put(call, 200, requester_pays=payment.payer == "Requester")
 
-    async def acceleration(self, call: Call) -> Answer:
+    async def acceleration(self, call: Call) -> Response:
         """GetBucketAccelerateConfiguration."""
         is_suspended = call.found.documents.is_acceleration_suspended
-        return xml_answer(xml_structs.write(AccelerateConfiguration("Suspended" if is_suspended else None)))
+        return xml_response(xml_structs.write(AccelerateConfiguration("Suspended" if is_suspended else None)))
 
-    async def put_acceleration(self, call: Call) -> Answer:
+    async def put_acceleration(self, call: Call) -> Response:
         """PutBucketAccelerateConfiguration, to switch it off."""
         status = (await documents.read_as(call, AccelerateConfiguration)).status
         if status == "Enabled":

@@ -4,11 +4,11 @@ from typing import Final
 
 from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
-from impl.api.http.exchange import Answer, HeaderPairs
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import documents, input_policy
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.wire import errors, rule_checks, xml_structs
 from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
 from impl.services.rules.elements import Element
@@ -28,20 +28,20 @@ class Rules:
         self._buckets = buckets
         self._configuration = configuration
 
-    async def object_lock(self, call: Call) -> Answer:
+    async def object_lock(self, call: Call) -> Response:
         """GetObjectLockConfiguration."""
         return _shown(call, call.found.documents.object_lock, errors.ObjectLockConfigurationNotFound)
 
-    async def put_object_lock(self, call: Call) -> Answer:
+    async def put_object_lock(self, call: Call) -> Response:
         """PutObjectLockConfiguration. It changes no version that exists."""
         wanted = await documents.read_as(call, ObjectLockConfiguration, input_policy.DEFAULT_EVENT_HOLD)
         return await self._configuration.put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
-    async def lifecycle(self, call: Call) -> Answer:
+    async def lifecycle(self, call: Call) -> Response:
         """GetBucketLifecycleConfiguration."""
         return _shown(call, call.found.documents.lifecycle, errors.NoSuchLifecycleConfiguration, _SMALL_TRANSITIONS)
 
-    async def put_lifecycle(self, call: Call) -> Answer:
+    async def put_lifecycle(self, call: Call) -> Response:
         """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
         wanted = rule_checks.lifecycle(
             await documents.read_as(call, LifecycleConfiguration, input_policy.OLDER_TRANSITIONS)
@@ -54,17 +54,17 @@ class Rules:
             if call.found.is_versioned:
                 raise errors.NotImplementedByS3(f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}.")
         await self._configuration.put_documents(call, 200, lifecycle=wanted)
-        return Answer(200, _SMALL_TRANSITIONS)
+        return Response(200, _SMALL_TRANSITIONS)
 
-    async def delete_lifecycle(self, call: Call) -> Answer:
+    async def delete_lifecycle(self, call: Call) -> Response:
         """DeleteBucketLifecycle."""
         return await self._configuration.put_documents(call, 204, lifecycle=None)
 
-    async def notification(self, call: Call) -> Answer:
+    async def notification(self, call: Call) -> Response:
         """GetBucketNotificationConfiguration."""
-        return xml_answer(xml_structs.write(call.found.documents.notification or NotificationConfiguration()))
+        return xml_response(xml_structs.write(call.found.documents.notification or NotificationConfiguration()))
 
-    async def put_notification(self, call: Call) -> Answer:
+    async def put_notification(self, call: Call) -> Response:
         """PutBucketNotificationConfiguration; an empty one switches notifications off."""
         wanted = rule_checks.notification(
             await documents.read_as(call, NotificationConfiguration, input_policy.EVENT_BRIDGE)
@@ -73,22 +73,22 @@ class Rules:
             self._check_target(call, subscription.target, replicas=False)
         return await self._configuration.put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
 
-    async def logging(self, call: Call) -> Answer:
+    async def logging(self, call: Call) -> Response:
         """GetBucketLogging."""
-        return xml_answer(xml_structs.write(BucketLoggingStatus(call.found.documents.logging)))
+        return xml_response(xml_structs.write(BucketLoggingStatus(call.found.documents.logging)))
 
-    async def put_logging(self, call: Call) -> Answer:
+    async def put_logging(self, call: Call) -> Response:
         """PutBucketLogging."""
         wanted = rule_checks.logging(await documents.read_as(call, BucketLoggingStatus, input_policy.LOG_GRANTS))
         if (to := wanted.logging_enabled) is not None:
             await self._check_log_bucket(call, to)
         return await self._configuration.put_documents(call, 200, logging=to)
 
-    async def replication(self, call: Call) -> Answer:
+    async def replication(self, call: Call) -> Response:
         """GetBucketReplication."""
         return _shown(call, call.found.documents.replication, errors.ReplicationConfigurationNotFound)
 
-    async def put_replication(self, call: Call) -> Answer:
+    async def put_replication(self, call: Call) -> Response:
         """PutBucketReplication. It applies to changes from now on."""
         wanted = rule_checks.replication(
             await documents.read_as(call, ReplicationConfiguration, input_policy.REPLICA_OPTIONS)
@@ -106,7 +106,7 @@ class Rules:
             require(call.verified.identity, "iam:PassRole", role, call.properties.with_parameters(passed))
         return await self._configuration.put_documents(call, 200, replication=wanted)
 
-    async def delete_replication(self, call: Call) -> Answer:
+    async def delete_replication(self, call: Call) -> Response:
         """DeleteBucketReplication."""
         return await self._configuration.put_documents(call, 204, replication=None)
 
@@ -136,7 +136,7 @@ def _may_all(call: Call) -> bool:
     return call.authorizer is not None and call.authorizer.may_all
 
 
-def _shown(call: Call, document: Element | None, missing: type[errors.S3Error], headers: HeaderPairs = ()) -> Answer:
+def _shown(call: Call, document: Element | None, missing: type[errors.S3Error], headers: HeaderPairs = ()) -> Response:
     if document is None:
         raise missing(BucketName=call.bucket)
-    return xml_answer(xml_structs.write(document), headers)
+    return xml_response(xml_structs.write(document), headers)

@@ -11,10 +11,10 @@ from impl.access.acl import PRIVATE
 from impl.access.bucket import Bucket
 from impl.access.condition_keys import EXISTING_TAG
 from impl.access.policy import parse
-from impl.api.http.exchange import Answer, HeaderPairs
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, owner_of, xml_answer
+from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import acls, metadata, xml, xml_requests
 from impl.api.s3.wire.errors import InvalidRequest
@@ -35,14 +35,14 @@ class Amendments:
         self._buckets = buckets
         self._objects = objects
 
-    async def acl(self, call: Call) -> Answer:
+    async def acl(self, call: Call) -> Response:
         """GetObjectAcl."""
         head = await self._objects.head(call)
         acl = metadata.acl_of(head.attributes) if call.found.has_acls else PRIVATE
         document = xml.access_control_policy(owner_of(acl.writer or call.found.owner), acl)
-        return xml_answer(document, versions.headers_of_head(call.found, head))
+        return xml_response(document, versions.headers_of_head(call.found, head))
 
-    async def put_acl(self, call: Call) -> Answer:
+    async def put_acl(self, call: Call) -> Response:
         """PutObjectAcl. The object keeps its owner."""
         document = await call.document(required=False)
 
@@ -50,23 +50,23 @@ class Amendments:
             acl = acls.requested(call.headers, document, call.found, metadata.acl_of(kept).writer)
             return metadata.with_acl(kept, acl)
 
-        return Answer(200, await self.amended(call, (document, *map(call.headers.get, acls.HEADERS)), change))
+        return Response(200, await self.amended(call, (document, *map(call.headers.get, acls.HEADERS)), change))
 
-    async def tags(self, call: Call) -> Answer:
+    async def tags(self, call: Call) -> Response:
         """GetObjectTagging."""
         head = await self._objects.head(call)
         tags = xml.tagging(metadata.tags_of(head.attributes))
-        return xml_answer(tags, versions.headers_of_head(call.found, head))
+        return xml_response(tags, versions.headers_of_head(call.found, head))
 
-    async def put_tags(self, call: Call) -> Answer:
+    async def put_tags(self, call: Call) -> Response:
         """PutObjectTagging."""
         requested = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
         tags = check_tags(requested, OBJECT_TAGS_MAX)
-        return Answer(200, await self.amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
+        return Response(200, await self.amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
 
-    async def delete_tags(self, call: Call) -> Answer:
+    async def delete_tags(self, call: Call) -> Response:
         """DeleteObjectTagging."""
-        return Answer(204, await self.amended(call, (), lambda kept: metadata.with_tags(kept, ())))
+        return Response(204, await self.amended(call, (), lambda kept: metadata.with_tags(kept, ())))
 
     async def amended(self, call: Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
         """Change a version's attributes. Returns its answer headers. Raises Overloaded after too many conflicts.
@@ -79,7 +79,7 @@ class Amendments:
             for _ in range(TRIES_MAX):
                 head = await self._objects.head(call)
                 attributes = change(head.attributes)
-                await self._check_room(call.path, head.attributes, attributes)
+                await self._check_free_space(call.path, head.attributes, attributes)
                 if head.is_imported and _may_withdraw_access(call.found, head.attributes, attributes):
                     # An imported object is never shipped, so a rebuild would bring back its former ACL and tags.
                     await self._buckets.writers.node.restore(call.path)
@@ -96,7 +96,7 @@ class Amendments:
                     return versions.headers_of_write(call.found, written)
         raise Overloaded(f"{call.path!r} is being written too often; try again")
 
-    async def _check_room(self, path: str, old: Attributes, new: Attributes) -> None:
+    async def _check_free_space(self, path: str, old: Attributes, new: Attributes) -> None:
         """Raises InvalidRequest. The other versions are read only if this one grows beyond its share."""
         is_beyond = metadata_bytes(new) > max(metadata_bytes(old), METADATA_BYTES_MAX // VERSIONS_MAX)
         if is_beyond and (fault := no_room_for_metadata(await self._buckets.writers.node.head(path))):

@@ -12,13 +12,13 @@ import structlog
 from impl.access.actions import action_on
 from impl.api import conditions
 from impl.api.deletes import delete_current
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import documents, versions
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, object_path, xml_answer
+from impl.api.s3.call import Call, object_path, xml_response
 from impl.api.s3.object.objects import refuse, write_condition
 from impl.api.s3.wire import xml, xml_requests
-from impl.api.s3.wire.error_responses import answer as error_answer
+from impl.api.s3.wire.error_responses import answer as error_response
 from impl.api.s3.wire.errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
 from impl.api.s3.wire.names import check_key
 from impl.api.s3.wire.shapes import Deleted, DeleteResult, DeleteTarget, NotDeleted
@@ -43,15 +43,15 @@ class Deletes:
         self._node = node
         self._buckets = buckets
 
-    async def one(self, call: Call) -> Answer:
+    async def one(self, call: Call) -> Response:
         """DeleteObject. Deleting a missing object is no error; with versioning, it adds a delete marker."""
         target = _target(call)
         version = versions.requested(call.arguments)
         written = await self._delete(call, target, version, write_condition(call), call.write_id(target))
         call.request.written = written
-        return Answer(204, versions.headers_of_delete(call.found, written, version))
+        return Response(204, versions.headers_of_delete(call.found, written, version))
 
-    async def many(self, call: Call) -> Answer:
+    async def many(self, call: Call) -> Response:
         """DeleteObjects: one answer, with a separate outcome for each key."""
         batch = await documents.read(call, xml_requests.delete)
         await self._buckets.guard.check(call)
@@ -74,7 +74,7 @@ class Deletes:
         results = await asyncio.gather(*(one(place, *member) for place, member in members))
         deleted = [result for result in results if isinstance(result, Deleted) and not batch.quiet]
         failed = [result for result in results if isinstance(result, NotDeleted)]
-        return xml_answer(xml.delete_result(DeleteResult(deleted, failed)))
+        return xml_response(xml.delete_result(DeleteResult(deleted, failed)))
 
     async def _delete_member(self, call: Call, target: DeleteTarget, write_id: str | None) -> Deleted:
         condition = NO_CONDITION
@@ -141,7 +141,7 @@ async def _refusal(call: Call, target: DeleteTarget) -> NotDeleted | None:
 def _not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
     if not isinstance(error, AmberioError):
         log.error("deleting one of several failed", key=target.key, exc_info=error)
-    failure = error_answer(error)
+    failure = error_response(error)
     return NotDeleted(target.key, target.version_id, failure.code, failure.message)
 
 

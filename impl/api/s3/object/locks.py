@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import documents, policy_parameters
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.input_policy import EVENT_RETENTION
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.objects import Objects
@@ -33,21 +33,21 @@ class Locks:
         self._objects = objects
         self._amendments = amendments
 
-    async def retention(self, call: Call) -> Answer:
+    async def retention(self, call: Call) -> Response:
         """GetObjectRetention."""
         lock = await self._lock(call)
         if lock.mode is None:
             raise NoSuchObjectLockConfiguration()
-        return xml_answer(xml_structs.write(retention_of(lock)))
+        return xml_response(xml_structs.write(retention_of(lock)))
 
-    async def legal_hold(self, call: Call) -> Answer:
+    async def legal_hold(self, call: Call) -> Response:
         """GetObjectLegalHold."""
         lock = await self._lock(call)
         if lock.hold is None:
             raise NoSuchObjectLockConfiguration()
-        return xml_answer(xml_structs.write(LegalHold(lock.hold)))
+        return xml_response(xml_structs.write(LegalHold(lock.hold)))
 
-    async def put(self, call: Call) -> Answer:
+    async def put(self, call: Call) -> Response:
         """PutObjectRetention and PutObjectLegalHold: each leaves the other half of the lock as it is."""
         _check_enabled(call)
         wanted = lock_headers.requested(call.headers)
@@ -57,7 +57,7 @@ class Locks:
             new = replace(old, hold=wanted.hold) if wanted.hold else replace(wanted, hold=old.hold)
             return with_lock(attributes, new)
 
-        return Answer(200, await self._amendments.amended(call, wanted, relocked))
+        return Response(200, await self._amendments.amended(call, wanted, relocked))
 
     async def _lock(self, call: Call) -> Lock:
         _check_enabled(call)

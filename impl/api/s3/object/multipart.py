@@ -13,11 +13,11 @@ import msgspec
 from impl import metrics
 from impl.access.bucket import Bucket
 from impl.api import conditions
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_answer
+from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_response
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse, write_condition
@@ -104,9 +104,9 @@ class Multipart:
         self._clock = clock
         self._part_bytes_min = part_bytes_min
 
-    async def create(self, call: Call) -> Answer:
+    async def create(self, call: Call) -> Response:
         """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
-        self._node.check_room(call.path)
+        self._node.check_free_space(call.path)
         attributes = metadata.of_request(call.headers, call.acl)
         kind = checksums.of_new_upload(call.headers)
         bucket = call.found
@@ -135,14 +135,14 @@ class Multipart:
         headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
         document = xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id))
         about = encryption_headers(call, key) + state_headers.of_upload(call, self._clock.now_ms())
-        return xml_answer(document, headers + about)
+        return xml_response(document, headers + about)
 
     def _initiator_and_owner(self, bucket: Bucket, upload: Head) -> tuple[shapes.Owner, shapes.Owner]:
         """The account that began an upload, and the one that will own its object."""
         initiator = self._buckets.account_of(dict(upload.attributes)[_OWNER])
         return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or bucket.owner)
 
-    async def upload_part(self, call: Call) -> Answer:
+    async def upload_part(self, call: Call) -> Response:
         """UploadPart."""
         number = _part_number(call)
         upload = await self._upload(call)
@@ -152,9 +152,9 @@ class Multipart:
         body.check_size(PUT_BYTES_MAX)
         stored = await self._store(call, number, body)
         headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
-        return Answer(200, (("ETag", f'"{stored.etag}"'), *headers))
+        return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
-    async def copy_part(self, call: Call) -> Answer:
+    async def copy_part(self, call: Call) -> Response:
         """UploadPartCopy."""
         number = _part_number(call)
         upload = await self._upload(call)
@@ -162,7 +162,7 @@ class Multipart:
         body = await self._copied(call, kind.algorithm)
         stored = await self._store(call, number, body)
         copied = shapes.Copied(self._clock.now_ms(), stored.etag, body.checksum)
-        return xml_answer(xml.copied_part(copied), encryption_headers(call, call.data_key))
+        return xml_response(xml.copied_part(copied), encryption_headers(call, call.data_key))
 
     async def _store(self, call: Call, number: int, body: CheckedBody) -> Stored:
         upload_id = call.arguments["uploadId"]
@@ -206,7 +206,7 @@ class Multipart:
             raise EntityTooLarge(ProposedSize=span[1] - span[0], MaxSizeAllowed=PUT_BYTES_MAX)
         return self._objects.reading(source, span, algorithm)
 
-    async def complete(self, call: Call) -> Answer:
+    async def complete(self, call: Call) -> Response:
         """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
         document = await call.document(is_described=False)  # checksum headers describe the object, not this document
         listed = await parsed(document, xml_requests.complete_multipart_upload)
@@ -234,7 +234,7 @@ class Multipart:
         refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)
         if call.found.is_versioned:
             head = await self._node.head(call.path)
-            versions.check_room(head, len(refs), _with_checksum(write_id, checksum))
+            versions.check_free_space(head, len(refs), _with_checksum(write_id, checksum))
         kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
         kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
@@ -262,7 +262,7 @@ class Multipart:
             return True
         return False
 
-    async def _completed_before(self, call: Call, write_id: str) -> Answer:
+    async def _completed_before(self, call: Call, write_id: str) -> Response:
         head = await self._node.head(call.path)
         for applied in head.recent if head is not None else ():
             known, _, answered = applied.write_id.partition(_ANSWERED)
@@ -274,15 +274,15 @@ class Multipart:
                 return self._completed(call, applied, _checksum_in(answered), kept)
         raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
-    def _completed(self, call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Answer:
+    def _completed(self, call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
         etag = written.etag or ""
         location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
         completed = shapes.CompletedUpload(location, call.bucket, call.key, etag, checksum)
         about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
         about += state_headers.of_write(call, sum(metadata.part_sizes(attributes)), attributes, self._node)
-        return xml_answer(xml.completed_upload(completed), about)
+        return xml_response(xml.completed_upload(completed), about)
 
-    async def abort(self, call: Call) -> Answer:
+    async def abort(self, call: Call) -> Response:
         """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
         begun = call.headers.get(_BEGUN)
         if begun is not None and conditions.http_date_s(begun) is None:
@@ -292,19 +292,19 @@ class Multipart:
         except NoSuchUpload:
             if begun is None:
                 raise
-            return Answer(204)
+            return Response(204)
         if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
             raise PreconditionFailed(Condition=_BEGUN)
         await self.registers.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
-        return Answer(204)
+        return Response(204)
 
-    async def delete_bucket(self, call: Call) -> Answer:
+    async def delete_bucket(self, call: Call) -> Response:
         """DeleteBucket. Deletes the bucket's uploads and their parts too."""
         answer = await self._buckets.delete(call)
         await self.registers.end_all(call.found)
         return answer
 
-    async def list_parts(self, call: Call) -> Answer:
+    async def list_parts(self, call: Call) -> Response:
         """ListParts."""
         upload = await self._upload(call)
         await self._keys.check_if_given(call, upload)
@@ -320,7 +320,7 @@ class Multipart:
             parts = [_entry(path, head) for path, head in page.items]
             following = parts[-1].number if page.next_after is not None and parts else None
         kind = upload_checksums.kind_of(upload)
-        return xml_answer(
+        return xml_response(
             xml.list_parts(
                 shapes.ListedParts(
                     call.bucket,
@@ -339,7 +339,7 @@ class Multipart:
             state_headers.of_upload(call, upload.updated_at_ms),
         )
 
-    async def list_uploads(self, call: Call) -> Answer:
+    async def list_uploads(self, call: Call) -> Response:
         """ListMultipartUploads."""
         arguments = call.arguments
         url_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
@@ -365,7 +365,7 @@ class Multipart:
             )
             for key, upload_id, head in page.items
         ]
-        return xml_answer(
+        return xml_response(
             xml.list_uploads(
                 shapes.ListedUploads(
                     call.bucket,

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import versions
 from impl.api.s3.bucket import listing
-from impl.api.s3.call import Call, http_time, xml_answer
+from impl.api.s3.call import Call, http_time, xml_response
 from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, upload_checksums, xml
@@ -25,7 +25,7 @@ class ObjectAttributes:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
 
-    async def get(self, call: Call) -> Answer:
+    async def get(self, call: Call) -> Response:
         """GetObjectAttributes."""
         wanted = _wanted(call)
         most = listing.max_entries(_MOST, call.headers.get(_MOST))
@@ -40,7 +40,7 @@ class ObjectAttributes:
             size_bytes=head.size_bytes if "ObjectSize" in wanted else None,
         )
         about = (("Last-Modified", http_time(head.updated_at_ms)), *versions.headers_of_head(call.found, head))
-        return xml_answer(xml.object_attributes(attributes), about)
+        return xml_response(xml.object_attributes(attributes), about)
 
 
 def _wanted(call: Call) -> frozenset[str]:

@@ -88,13 +88,13 @@ def revealed(head: Head, key: DataKey | None) -> Head:
 
 def encryption_headers(call: Call, key: DataKey | None) -> HeaderPairs:
     """What an answer says about the encryption of the object with this key."""
-    return () if key is None else sse.answer_headers(key.envelope.method, call.headers)
+    return () if key is None else sse.response_headers(key.envelope.method, call.headers)
 
 
 def headers_of_envelope(call: Call, attributes: Attributes) -> HeaderPairs:
     """The same for an object whose envelope was not opened."""
     envelope = envelope_of(attributes)
-    return () if envelope is None else sse.answer_headers(envelope.method, call.headers)
+    return () if envelope is None else sse.response_headers(envelope.method, call.headers)
 
 
 def covering_encryption(call: Call, write_id: str | None) -> str | None:

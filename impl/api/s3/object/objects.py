@@ -8,7 +8,7 @@ from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.access.authorizer import NEW_OBJECT
 from impl.api import conditions
-from impl.api.http.exchange import Answer, HeaderPairs
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import (
@@ -18,7 +18,7 @@ from impl.api.s3.call import (
     object_path,
     once_written,
     refusal_of_condition,
-    xml_answer,
+    xml_response,
 )
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
@@ -43,7 +43,7 @@ from impl.services.encryption.envelope import DataKey
 from impl.services.encryption.streams import Content
 
 PUT_BYTES_MAX: Final = 5 * 1024**3
-DELETES_AT_ONCE_MAX: Final = 16
+DELETE_CONCURRENCY: Final = 16
 PARTS_MAX: Final = 10_000
 _OVERRIDES: Final = {
     "response-content-type": "Content-Type",
@@ -69,7 +69,7 @@ class Objects:
 
     # -- writes
 
-    async def put(self, call: Call) -> Answer:
+    async def put(self, call: Call) -> Response:
         """PutObject."""
         body = call.body(Algorithm.CRC64NVME)
         body.check_size(PUT_BYTES_MAX)
@@ -82,7 +82,7 @@ class Objects:
         written = await self.write(call, stored, metadata.content_type(call.headers), attributes, condition)
         about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
         about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
-        return Answer(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
+        return Response(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
     async def stored(self, call: Call, body: CheckedBody) -> Stored:
         """Store a body, as parts or inline in the head to come, with its MD5 as etag.
@@ -120,7 +120,7 @@ class Objects:
         await self._buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
         await self._buckets.guard.check(call)
         if call.found.is_versioned:
-            versions.check_room(await self._node.head(call.path), len(stored.parts), write_id)
+            versions.check_free_space(await self._node.head(call.path), len(stored.parts), write_id)
         written = await self._buckets.writer(call).write(
             call.path,
             stored,
@@ -137,7 +137,7 @@ class Objects:
 
     # -- reads
 
-    async def get(self, call: Call) -> Answer:
+    async def get(self, call: Call) -> Response:
         """GetObject and HeadObject."""
         head = await self.head(call)
         headers = call.headers
@@ -153,7 +153,7 @@ class Objects:
             headers.get("if-unmodified-since"),
         )
         if verdict == "not_modified":
-            return Answer(304, about)
+            return Response(304, about)
         if verdict == "failed":
             condition = "If-Match" if "if-match" in headers else "If-Unmodified-Since"
             raise PreconditionFailed(Condition=condition)
@@ -197,15 +197,15 @@ class Objects:
 
     async def _content(
         self, call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None
-    ) -> Answer:
+    ) -> Response:
         start, end = span or (0, head.size_bytes)
         status = 200 if span is None else 206
         if call.request.method == "HEAD" or end == start:
-            return Answer(status, about, b"", end - start)
+            return Response(status, about, b"", end - start)
         if head.body is not None and key is None:
-            return Answer(status, about, head.body[start:end], end - start)
-        body = await Content(self._node, call.path, head, key).for_answer(start, end)
-        return Answer(status, about, body, end - start)
+            return Response(status, about, head.body[start:end], end - start)
+        body = await Content(self._node, call.path, head, key).for_response(start, end)
+        return Response(status, about, body, end - start)
 
     # -- copies
 
@@ -230,7 +230,7 @@ class Objects:
         key = await self.keys.of(call, head, sse.SOURCE)
         return source, Content(self._node, path, revealed(head, key), key)
 
-    async def copy(self, call: Call) -> Answer:
+    async def copy(self, call: Call) -> Response:
         """CopyObject."""
         directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
         if directive not in ("COPY", "REPLACE"):
@@ -277,7 +277,7 @@ class Objects:
             checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
         about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
         about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
-        return xml_answer(xml.copied_object(shapes.Copied(modified_ms, written.etag or "", checksum)), about)
+        return xml_response(xml.copied_object(shapes.Copied(modified_ms, written.etag or "", checksum)), about)
 
     async def _stored_copy(self, call: Call, source: Content) -> tuple[Stored, Checksum | None]:
         """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.

@@ -3,9 +3,9 @@
 from typing import Final
 from urllib.parse import quote, urlsplit, urlunsplit
 
-from impl.api.http.exchange import Answer, HeaderPairs
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
-from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, xml
@@ -24,7 +24,7 @@ class Posts:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
 
-    async def post(self, call: Call) -> Answer:
+    async def post(self, call: Call) -> Response:
         """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
         body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
         attributes = metadata.of_request(call.headers, call.acl)
@@ -36,20 +36,20 @@ class Posts:
         return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
-def _answer(call: Call, etag: str, about: HeaderPairs) -> Answer:
+def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
     assert call.form is not None
     fields = call.form.form.fields
     quoted = ("ETag", f'"{etag}"')
     if (elsewhere := _redirect(call, fields.get("success_action_redirect") or fields.get("redirect", ""), etag)) != "":
-        return Answer(_SEE_OTHER, (quoted, ("Location", elsewhere), *about))
+        return Response(_SEE_OTHER, (quoted, ("Location", elsewhere), *about))
     scheme = "https" if call.request.is_tls else "http"
     location = f"{scheme}://{call.headers.get('host', '')}{_path(call)}"
     headers = (quoted, ("Location", location), *about)
     status = _STATUSES.get(fields.get("success_action_status", ""), _NO_CONTENT)
     if status != 201:
-        return Answer(status, headers)
+        return Response(status, headers)
     posted = shapes.PostedObject(location, call.bucket, call.key, etag)
-    return xml_answer(xml.posted_object(posted), headers, status)
+    return xml_response(xml.posted_object(posted), headers, status)
 
 
 def _path(call: Call) -> str:

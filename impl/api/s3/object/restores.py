@@ -5,7 +5,7 @@ Unlike in S3, such an object can always be read, from the archive, and a restore
 
 from typing import Final, Literal
 
-from impl.api.http.exchange import Answer
+from impl.api.http.exchange import Response
 from impl.api.s3 import documents
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call
@@ -44,7 +44,7 @@ class Restores:
         self._objects = objects
         self._amendments = amendments
 
-    async def restore(self, call: Call) -> Answer:
+    async def restore(self, call: Call) -> Response:
         """RestoreObject: 202, or 200 if the object was restored already and only gets a new date."""
         days = (await documents.read_as(call, RestoreRequest, RESTORE_QUERIES)).days
         if not 1 <= days <= DAYS_MAX:
@@ -59,7 +59,7 @@ class Restores:
             _restored_until_ms(attributes)  # it may have been replaced meanwhile
             return with_attribute(attributes, EVICT_AFTER, str(end_of_days(now_ms, days, self._day_ms)))
 
-        return Answer(200 if was_restored else 202, await self._amendments.amended(call, days, restored))
+        return Response(200 if was_restored else 202, await self._amendments.amended(call, days, restored))
 
 
 def _restored_until_ms(attributes: Attributes) -> int:

@@ -26,7 +26,7 @@ from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
 
-DELETES_AT_ONCE_MAX: Final = 16
+DELETE_CONCURRENCY: Final = 16
 _PAGE: Final = 1000
 _ID_START_CHARACTERS: Final = 16
 _ABOVE: Final = "\U0010ffff"
@@ -137,8 +137,8 @@ class UploadRegisters:
 
     async def _delete_parts(self, upload_id: str) -> None:
         numbers = sorted(await self.parts(upload_id))
-        for first in range(0, len(numbers), DELETES_AT_ONCE_MAX):
-            some = numbers[first : first + DELETES_AT_ONCE_MAX]
+        for first in range(0, len(numbers), DELETE_CONCURRENCY):
+            some = numbers[first : first + DELETE_CONCURRENCY]
             await asyncio.gather(*(self._delete(part_path(upload_id, number)) for number in some))
 
     async def _delete(self, path: str) -> None:

@@ -91,7 +91,7 @@ def test_an_error_of_an_unlisted_class_is_reported_as_its_nearest_base() -> None
 
 
 def test_the_cause_of_an_internal_error_is_not_disclosed() -> None:
-    for error in (KeyError("secret"), AmberioError("secret"), impl.errors.BadBytes("secret")):
+    for error in (KeyError("secret"), AmberioError("secret"), impl.errors.ChecksumMismatch("secret")):
         assert b"secret" not in error_xml(error, "/", "r")
         assert answer(error).status == 500
 

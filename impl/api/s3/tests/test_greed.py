@@ -12,7 +12,7 @@ from impl.api.bucket_registers import write_bucket
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
-from impl.server.delivery_client import RealCourier
+from impl.server.delivery_client import RealDeliveryClient
 from impl.services.jobs import access_logs
 from impl.services.rules import elements
 from impl.services.rules.access_logs import LoggingEnabled
@@ -27,7 +27,7 @@ async def logs_after(face: Face, name: str, requests: int) -> int:
     """How many logs a bucket has after so many requests, each followed by a flush."""
     for _ in range(requests):
         await face.request("HEAD", f"/{name}")
-        await face.api.jobs(RealCourier()).close()
+        await face.api.jobs(RealDeliveryClient()).close()
     return sum(path.startswith(f"{name}/") for path in face.node.heads)
 
 

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from impl.api.http.exchange import Answer, Request
+from impl.api.http.exchange import Request, Response
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble, Written
 from impl.config.settings import S3Settings
@@ -44,15 +44,15 @@ class LosesItsQuorum(NodeDouble):
         return await super().delete(path, condition=condition, write_id=write_id, version=version)
 
 
-Send = Callable[..., Answer]
+Send = Callable[..., Response]
 
 
-def copy(send: Send) -> Answer:
+def copy(send: Send) -> Response:
     send("PUT", "/the-bucket/source", body=b"bytes")
     return send("PUT", f"/{PATH}", headers={b"x-amz-copy-source": b"/the-bucket/source"})
 
 
-def complete(send: Send) -> Answer:
+def complete(send: Send) -> Response:
     begun = send("POST", f"/{PATH}", "uploads")
     assert isinstance(begun.body, bytes)
     upload = ElementTree.fromstring(begun.body).findtext("{*}UploadId")
@@ -63,22 +63,22 @@ def complete(send: Send) -> Answer:
 
 
 @pytest.mark.parametrize("write", [copy, complete])
-def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Answer]) -> None:
-    async def story() -> Answer:
+def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Response]) -> None:
+    async def story() -> Response:
         node = LosesItsQuorum()
         api = S3Api(node, S3Settings(anonymous=True), None, RealClock())
         count = iter(range(100))
 
         async def handled(
             method: str, path: str, query: str = "", body: bytes = b"", headers: dict[bytes, bytes] | None = None
-        ) -> Answer:
+        ) -> Response:
             request = Request(method, path, query, headers or {}, f"r{next(count)}")
             request.body = body
             return await api.handle(request)
 
         loop = asyncio.get_running_loop()
 
-        def send(*arguments: str, **more: object) -> Answer:
+        def send(*arguments: str, **more: object) -> Response:
             return asyncio.run_coroutine_threadsafe(handled(*arguments, **more), loop).result()  # type: ignore[arg-type]
 
         await handled("PUT", "/the-bucket")

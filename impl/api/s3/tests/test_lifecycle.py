@@ -9,7 +9,7 @@ from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
 from impl.errors import NoQuorum
-from impl.server.delivery_client import RealCourier
+from impl.server.delivery_client import RealDeliveryClient
 from impl.services.jobs import lifecycle
 from impl.services.rules.elements import DAY_MS
 from impl.tests.moved import assert_moved
@@ -155,7 +155,7 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         await configure(face, DAILY)
         for key in "abcd":
             await face.request("PUT", f"{BUCKET}/{key}")
-        node.meanwhile, jobs = fail_once, face.api.jobs(RealCourier())
+        node.meanwhile, jobs = fail_once, face.api.jobs(RealDeliveryClient())
         await jobs.lifecycle.look()
         assert_moved(jobs, metrics.LIFECYCLE_ERRORS)
         assert list(await left_on(face, 9)) == ["a", "b"]

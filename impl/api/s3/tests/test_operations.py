@@ -101,8 +101,8 @@ def test_every_operation_of_the_model_is_served_as_itself_or_refused() -> None:
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
 def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -> None:
-    refused = {name for wishes in row.inputs.refused for name in wishes.names}
-    harmless = {name for wishes in row.inputs.harmless for name in wishes.names}
+    refused = {name for input_policy in row.inputs.refused for name in input_policy.names}
+    harmless = {name for input_policy in row.inputs.harmless for name in input_policy.names}
     honoured = row.inputs.honoured
     assert not (honoured & harmless or honoured & refused or harmless & refused)
     if row.name in NOT_AWS:
@@ -121,7 +121,11 @@ def test_metrics_name_operations_as_boto3_does() -> None:
 
 
 REFUSED = [
-    (row, name) for row in ROWS if row.name not in NOT_AWS for wishes in row.inputs.refused for name in wishes.names
+    (row, name)
+    for row in ROWS
+    if row.name not in NOT_AWS
+    for input_policy in row.inputs.refused
+    for name in input_policy.names
 ]
 ELEMENTS = {(row.name, name) for row, name in REFUSED if name[0].isupper()}
 """The refused elements of bodies."""

@@ -63,14 +63,14 @@ def test_a_read_finds_the_current_version_or_the_one_that_is_named() -> None:
 
 def test_an_object_has_a_bounded_number_of_versions() -> None:
     head = written(*[PUT] * (shared.VERSIONS_MAX - 1))
-    versions.check_room(head, 1)
+    versions.check_free_space(head, 1)
     with pytest.raises(InvalidRequest, match="1000 versions"):
-        versions.check_room(written(*[PUT] * shared.VERSIONS_MAX), 1)
+        versions.check_free_space(written(*[PUT] * shared.VERSIONS_MAX), 1)
 
 
 def test_the_versions_of_an_object_have_a_bounded_number_of_parts_together() -> None:
     many = tuple(PartRef("d", 1) for _ in range(shared.PARTS_MAX - 1))
     head = written(msgspec.structs.replace(PUT, parts=many))
-    versions.check_room(head, 1)
+    versions.check_free_space(head, 1)
     with pytest.raises(InvalidRequest, match="parts together"):
-        versions.check_room(head, 2)
+        versions.check_free_space(head, 2)

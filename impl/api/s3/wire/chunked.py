@@ -139,8 +139,8 @@ class ChunkDecoder:
 
     def _take_line(self, view: memoryview) -> memoryview:
         """Read the line that begins a chunk, from any number of pieces."""
-        room_bytes = LINE_BYTES_MAX - len(self._buffer)
-        fresh = bytes(view[:room_bytes])
+        free_bytes = LINE_BYTES_MAX - len(self._buffer)
+        fresh = bytes(view[:free_bytes])
         end = fresh.find(b"\n") + 1
         self._buffer += fresh[:end] if end else fresh
         if not end:

@@ -54,7 +54,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], Row]] = {
 """The nearest base class applies, so a new subclass of one of these errors has a code at once."""
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """An error as the client sees it. `headers` have lower-case names."""
 
     code: str
@@ -64,10 +64,10 @@ class Answer(NamedTuple):
     headers: Pairs
 
 
-def answer(error: Exception) -> Answer:
+def answer(error: Exception) -> Response:
     """The client's view of any error. An unexpected exception is reported as InternalError, without details."""
     if not isinstance(error, AmberioError):
-        return Answer("InternalError", 500, S3Error.message, (), ())
+        return Response("InternalError", 500, S3Error.message, (), ())
     details: Pairs = ()
     headers: Pairs = ()
     if isinstance(error, S3Error):
@@ -81,7 +81,7 @@ def answer(error: Exception) -> Answer:
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
     message = S3Error.message if row == NODE_ERRORS[AmberioError] else str(error)
-    return Answer(row.code, row.status, message, details, headers)
+    return Response(row.code, row.status, message, details, headers)
 
 
 def error_xml(error: Exception, resource: str, request_id: str, host_id: str = "") -> bytes:

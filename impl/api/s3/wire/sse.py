@@ -78,7 +78,7 @@ def check_repeated(headers: Mapping[str, str], used: Method | None) -> None:
             raise _invalid(f"{name} is {headers[name][:80]!r}, but the upload began with another value; leave it out")
 
 
-def answer_headers(used: Method, headers: Mapping[str, str]) -> Pairs:
+def response_headers(used: Method, headers: Mapping[str, str]) -> Pairs:
     """What an answer says about the encryption of an object, for a request with these headers."""
     if used.mode == "customer":
         algorithm, _, md5 = CUSTOMER

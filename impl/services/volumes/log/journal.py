@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import BadBytes, Overloaded
+from impl.errors import ChecksumMismatch, Overloaded
 from impl.model import VOLUMES_START
 from impl.services.volumes.log.objects import EMPTY, Backing, Home, Objects, Ref
 from impl.services.volumes.log.runs import Run, Runs
@@ -45,11 +45,14 @@ class Journal:
         self._records: list[Record] = []
 
     async def last(self) -> Record:
-        """A record that is no older than any that had landed before this call. Raises BadBytes if there is none."""
+        """A record that is no older than any that had landed before this call.
+
+        Raises ChecksumMismatch if there is none.
+        """
         seq = max([tag async for _, tag in self._store.tags(self._prefix)], default=1)
         record = await self._in_slot_of(seq)
         if record is None:
-            raise BadBytes(f"the journal {self.home.journal} is gone; was its volume deleted?")
+            raise ChecksumMismatch(f"the journal {self.home.journal} is gone; was its volume deleted?")
         return record
 
     async def load(self) -> None:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from impl.environment import Random
-from impl.errors import BadBytes
+from impl.errors import ChecksumMismatch
 from impl.model import VOLUMES_START
 from impl.services.volumes.log.cache import Cache
 from impl.services.volumes.log.runs import Run
@@ -94,7 +94,10 @@ class Backing:
 
 
 class Objects:
-    """Reads the objects of a family, and writes those of one journal. Reads raise BadBytes if an object is gone."""
+    """Reads the objects of a family, and writes those of one journal.
+
+    Reads raise ChecksumMismatch if an object is gone.
+    """
 
     def __init__(self, backing: Backing, home: Home) -> None:
         self.backing = backing
@@ -105,7 +108,7 @@ class Objects:
         """An object's body, from the cluster."""
         found = await self.backing.store.get(self._prefix + name)
         if found is None:
-            raise BadBytes(f"the object {name} of a volume is gone; was the volume or its snapshot deleted?")
+            raise ChecksumMismatch(f"the object {name} of a volume is gone; was the volume or its snapshot deleted?")
         return found.body
 
     async def put(self, seq: int, body: bytes) -> str:

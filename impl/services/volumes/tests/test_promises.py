@@ -5,7 +5,15 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from impl.errors import AmberioError, BadBytes, InvalidArgument, NoQuorum, VolumeConflict, VolumeDenied, VolumeLost
+from impl.errors import (
+    AmberioError,
+    ChecksumMismatch,
+    InvalidArgument,
+    NoQuorum,
+    VolumeConflict,
+    VolumeDenied,
+    VolumeLost,
+)
 from impl.services.volumes.catalog import CATALOG, Qos
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.gateway import LINGER_S
@@ -61,12 +69,12 @@ async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: Disk) -> No
     for path in [path for path in rig.registers if path.startswith(OBJECTS_START)]:
         damaged = rig.after_crash()
         del damaged.registers[path]
-        with pytest.raises(BadBytes):
+        with pytest.raises(ChecksumMismatch):
             await damaged.read()
     before_first(rig, ("get", OBJECTS_START), no_quorum)
     with pytest.raises(NoQuorum):
         await disk.read(0, SIZE)
-    with pytest.raises(BadBytes, match="journal"):
+    with pytest.raises(ChecksumMismatch, match="journal"):
         await Rig({CATALOG: rig.registers[CATALOG]}).read()
 
 

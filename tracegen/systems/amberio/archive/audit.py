@@ -15,7 +15,7 @@ import msgspec
 from checker.run_file import ArchiveKeys
 from tracegen.backends.archive.interface import ArchiveBehind
 from tracegen.backends.archive.shape import KEY_PREFIX
-from tracegen.core.cluster import Answer, Connection
+from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.history import Operation
 from tracegen.core.scenario import Scenario
@@ -49,7 +49,7 @@ class _Listing(msgspec.Struct):
     next_cursor: str | None
 
 
-class _NoAnswer(Exception):
+class _NoResponse(Exception):
     """A node does not answer although there is no fault."""
 
 
@@ -61,7 +61,7 @@ async def audit(shared: Shared, scenario: Scenario, operations: Sequence[Operati
     shape = scenario.archive
     try:
         problems = await _settle(shared, archive, scenario, {each.path for each in operations if each.kind == "tag"})
-    except _NoAnswer as error:
+    except _NoResponse as error:
         problems = [f"the archive cannot be audited: {error}"]
     zero_s = asyncio.get_running_loop().time() - shared.recorder.clock.now_us() / 1e6
     past = Past(archive.changes(), KEY_PREFIX, zero_s)
@@ -136,8 +136,8 @@ async def _current(connection: Connection, node: str, item: _Item) -> Current:
     return Current(generation, hashlib.sha256(answer.body).hexdigest(), len(answer.body))
 
 
-async def _ask(connection: Connection, node: str, target: str) -> Answer:
-    """Repeat a GET until the answer is 200. Raises _NoAnswer."""
+async def _ask(connection: Connection, node: str, target: str) -> Response:
+    """Repeat a GET until the answer is 200. Raises _NoResponse."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + SETTLED_S
     while True:
@@ -150,7 +150,7 @@ async def _ask(connection: Connection, node: str, target: str) -> Answer:
                 return answer
             result = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
             if answer.status < 500:
-                raise _NoAnswer(f"{node} answers GET {target} with {result}")
+                raise _NoResponse(f"{node} answers GET {target} with {result}")
         if clock() > end_s:
-            raise _NoAnswer(f"{node} does not answer GET {target}: {result}")
+            raise _NoResponse(f"{node} does not answer GET {target}: {result}")
         await asyncio.sleep(LOOK_AGAIN_S)

@@ -137,21 +137,21 @@ def _steps_back(changes: Sequence[Change]) -> Iterator[str]:
             yield f"was at generation {was}, and then at {now}"
 
 
-def settled_early(events: Sequence[ArchiveEvent], request_life_s: float) -> list[str]:
-    """One line for each `Settle` that cannot have waited as long as it claims. The nodes' clocks must be right.
+def finalized_early(events: Sequence[ArchiveEvent], request_lifetime_s: float) -> list[str]:
+    """One line for each `Finalize` that cannot have waited as long as it claims. The nodes' clocks must be right.
 
-    Older requests may be sent until a generation is first looked at, and stay alive for `request_life_s`.
+    Older requests may be sent until a generation is first looked at, and stay alive for `request_lifetime_s`.
     """
     first_ms: dict[tuple[str, int], int] = {}
     lines = []
     for each in sorted(events, key=lambda each: each.time_ms):
         waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
-        if each.event == "Settle" and waited_ms + 1 < 1000 * request_life_s:  # times are rounded down
+        if each.event == "Finalize" and waited_ms + 1 < 1000 * request_lifetime_s:  # times are rounded down
             lines.append(
                 f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
-                f"and an older request may arrive for {request_life_s:g} s"
+                f"and an older request may arrive for {request_lifetime_s:g} s"
             )
-        elif each.event == "Settle" and waited_ms + 1 < each.waited_ms:
+        elif each.event == "Finalize" and waited_ms + 1 < each.waited_ms:
             lines.append(f"{each.id} claims to have waited {each.waited_ms} ms, and at most {waited_ms} have passed")
     return lines
 

@@ -19,7 +19,7 @@ from tracegen.backends.archive.proxy import ArchiveProxy
 from tracegen.backends.connection import HttpConnection
 from tracegen.backends.proxy import HOST
 from tracegen.backends.spawning import spawn
-from tracegen.core.cluster import Answer, Crossing
+from tracegen.core.cluster import Crossing, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 from tracegen.systems.amberio.archive.metadata import GENERATION
@@ -76,7 +76,7 @@ class S3Process:
             await self._process.wait()
 
 
-async def request(address: Address, target: str, deadline_s: float, put: Existing | None = None) -> Answer:
+async def request(address: Address, target: str, deadline_s: float, put: Existing | None = None) -> Response:
     """Send a GET, or a PUT, to an S3 server or proxy, on a new connection. Raises NotSent and Lost."""
     connection = HttpConnection(*address)
     try:
@@ -91,13 +91,15 @@ async def request(address: Address, target: str, deadline_s: float, put: Existin
 class S3Behind:
     """See `face.ArchiveBehind`. Call `start` first and `stop` at the end."""
 
-    def __init__(self, nodes: Sequence[str], server: S3Server, log: Path, changes: Path, request_life_s: float) -> None:
+    def __init__(
+        self, nodes: Sequence[str], server: S3Server, log: Path, changes: Path, request_lifetime_s: float
+    ) -> None:
         self._server = server
         self._log = log
         self._changes = changes
         self._address: Address = ("", 0)
         self._ways = {node: Way() for node in nodes}
-        self._life_s = request_life_s
+        self._lifetime_s = request_lifetime_s
         self._proxies: dict[str, ArchiveProxy] = {}
 
     async def start(self, existing: Sequence[Existing] = (), proxies_at: str = HOST) -> None:
@@ -112,7 +114,7 @@ class S3Behind:
             await self._ask(f"/{BUCKET}/{quote(each.key)}", each)
         self._changes.write_bytes(b"")
         for node, way in self._ways.items():
-            proxy = self._proxies[node] = ArchiveProxy(node, self._address, way, self._life_s, node)
+            proxy = self._proxies[node] = ArchiveProxy(node, self._address, way, self._lifetime_s, node)
             await proxy.open(proxies_at)
 
     async def stop(self) -> None:
@@ -148,14 +150,14 @@ class S3Behind:
     def break_connections(self, node: str) -> None:
         self._proxies[node].break_connections()
 
-    async def try_way(self, node: str, patience_s: float) -> Crossing:
+    async def try_way(self, node: str, timeout_s: float) -> Crossing:
         clock = asyncio.get_running_loop().time
         start_s = clock()
         try:
-            await request(self._proxies[node].address, f"/{BUCKET}?list-type=2&max-keys=1", patience_s)
+            await request(self._proxies[node].address, f"/{BUCKET}?list-type=2&max-keys=1", timeout_s)
         except (Lost, NotSent):
             took_s = clock() - start_s
-            return Crossing("broken" if took_s < patience_s * 0.95 else "stalled", took_s * 1000)
+            return Crossing("broken" if took_s < timeout_s * 0.95 else "stalled", took_s * 1000)
         return Crossing("answered", (clock() - start_s) * 1000)
 
     async def contents(self) -> dict[str, Held]:
@@ -175,10 +177,10 @@ class S3Behind:
         content = self._changes.read_bytes()
         return msgspec.json.Decoder(Change).decode_lines(content[: content.rfind(b"\n") + 1])
 
-    async def _get(self, target: str) -> Answer:
+    async def _get(self, target: str) -> Response:
         return await self._ask(target)
 
-    async def _ask(self, target: str, put: Existing | None = None) -> Answer:
+    async def _ask(self, target: str, put: Existing | None = None) -> Response:
         try:
             answer = await request(self._address, target, READ_S, put)
         except (Lost, NotSent) as error:
@@ -208,7 +210,7 @@ class S3Behind:
         return last_lines(self._log)
 
 
-def _held(answer: Answer) -> Held:
+def _held(answer: Response) -> Held:
     text = answer.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
     number = int(text) if text.isdigit() else None
     return Held(len(answer.body), hashlib.sha256(answer.body).hexdigest(), number)

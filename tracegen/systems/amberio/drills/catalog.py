@@ -13,11 +13,11 @@ from typing import Any, Final
 from checker.history.cycles import Isolation
 from checker.history.history import Operation, Outcome
 from checker.history.models.append import AppendLists
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.drills import appends
 from tracegen.systems.amberio.drills.appends import Json
-from tracegen.systems.amberio.drills.drill import PATIENCE_S, PAUSE_S, Drill
+from tracegen.systems.amberio.drills.drill import PAUSE_S, TIMEOUT_S, Drill
 
 CATALOG: Final = "/iceberg/v1/tables-drill"
 NAMESPACES: Final = ("a", "b")
@@ -37,7 +37,7 @@ class CatalogDrill(Drill):
         for name in NAMESPACES:
             table = {"name": "t", "schema": appends.SCHEMA, "properties": appends.REBASING}
             for url, body in (("/namespaces", {"namespace": [name]}), (f"/namespaces/{name}/tables", table)):
-                if (answer := await self._send("POST", url, body, self._key(), 3 * PATIENCE_S)).status != 200:
+                if (answer := await self._send("POST", url, body, self._key(), 3 * TIMEOUT_S)).status != 200:
                     raise HarnessError(f"POST {url} is answered with {answer.status}: {answer.body[:300]!r}")
 
     async def story(self, number: int) -> None:
@@ -45,7 +45,7 @@ class CatalogDrill(Drill):
         if number % 10 == 5:
             await self._create_move_and_drop(f"t{number}")
         else:
-            await self._append(self.chance.sample(NAMESPACES, self.chance.randint(1, 2)))
+            await self._append(self.rng.sample(NAMESPACES, self.rng.randint(1, 2)))
 
     async def outstanding(self) -> list[str]:
         """No crashed transaction blocks a table; and the history is judged."""
@@ -66,7 +66,7 @@ class CatalogDrill(Drill):
             changes.append({"identifier": {"namespace": [name], "name": "t"}, **commit})
         alone = f"/namespaces/{names[0]}/tables/t", changes[0]
         url, body = alone if len(names) == 1 else ("/transactions/commit", {"table-changes": changes})
-        began, key = next(self._ticks), self._key() if self.chance.random() < 0.7 else {}
+        began, key = next(self._ticks), self._key() if self.rng.random() < 0.7 else {}
         outcome = _OUTCOMES.get((await self._send("POST", url, body, key)).status, "unknown")
         self._record(began, [["append", name, snapshot_id] for name in names], outcome)
         return outcome == "ok"
@@ -106,7 +106,7 @@ class CatalogDrill(Drill):
             self.wrong.append(f"GET {target} is answered with {answer.body[:300]!r}")
         return answer.body if answer.status == 200 else None
 
-    async def _send(self, method: str, url: str, body: Json, key: dict[str, str], times: int = SENDS_MAX) -> Answer:
+    async def _send(self, method: str, url: str, body: Json, key: dict[str, str], times: int = SENDS_MAX) -> Response:
         for _ in range(times):
             if (answer := await self.ask(method, CATALOG + url, json.dumps(body), key)).status < 500:
                 break

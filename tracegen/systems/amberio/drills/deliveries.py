@@ -36,13 +36,13 @@ class DeliveriesDrill(Drill):
 
     async def story(self, number: int) -> None:
         """A write, a delete, or a write that is mostly refused; sometimes sent again, as an SDK would."""
-        target, method = f"/{SOURCE}/{self.chance.choice(KEYS)}", self.chance.choice(("PUT", "PUT", "PUT", "DELETE"))
+        target, method = f"/{SOURCE}/{self.rng.choice(KEYS)}", self.rng.choice(("PUT", "PUT", "PUT", "DELETE"))
         headers = {"amz-sdk-invocation-id": str(number)}
-        if method == "PUT" and self.chance.random() < 0.2:
+        if method == "PUT" and self.rng.random() < 0.2:
             headers["if-none-match"] = "*"
-        for _ in range(self.chance.choice((1, 1, 1, 2))):
+        for _ in range(self.rng.choice((1, 1, 1, 2))):
             await self.ask(method, target, str(number) if method == "PUT" else "", headers)
-        await asyncio.sleep(self.chance.uniform(0, THINK_S))
+        await asyncio.sleep(self.rng.uniform(0, THINK_S))
 
     def notified(self, message: bytes) -> None:
         """The webhook has got this message."""

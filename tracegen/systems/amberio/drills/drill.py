@@ -10,18 +10,18 @@ from typing import ClassVar, Final
 
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import ModeRule
-from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 
 CLIENTS: Final = 3
 DEADLINE_S: Final = 0.4
 PAUSE_S: Final = 0.05
-PATIENCE_S: Final = 30
+TIMEOUT_S: Final = 30
 """How long the cluster has for what is left to do once all faults are healed."""
 FINDINGS_MAX: Final = 10
 DAY_S: Final = 0.4
 """The length of a day for lifecycle rules."""
-NO_ANSWER: Final = Answer(503, {}, b"")
+NO_RESPONSE: Final = Response(503, {}, b"")
 
 
 class Drill(ABC):
@@ -31,7 +31,7 @@ class Drill(ABC):
     """For its own buckets, beside those of the scenario."""
 
     def __init__(self, cluster: Cluster, seed: str, now_ms: Callable[[], int]) -> None:
-        self.chance = random.Random(f"{seed}/drill")
+        self.rng = random.Random(f"{seed}/drill")
         self.now_ms = now_ms
         self.wrong: list[str] = []
         self._cluster = cluster
@@ -64,26 +64,26 @@ class Drill(ABC):
         """Stop them, once all faults are healed. Returns one line for each finding."""
         self._is_over = True
         await asyncio.gather(*self._clients)
-        for _ in range(PATIENCE_S):
+        for _ in range(TIMEOUT_S):
             if self.wrong or not await self.outstanding():
                 return self.wrong[:FINDINGS_MAX]
             await asyncio.sleep(1)
-        return [f"after {PATIENCE_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
+        return [f"after {TIMEOUT_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
 
     async def ask(
         self, method: str, target: str, body: str | bytes = "", headers: Mapping[str, str] | None = None
-    ) -> Answer:
-        """The answer, or NO_ANSWER."""
+    ) -> Response:
+        """The answer, or NO_RESPONSE."""
         content = body.encode() if isinstance(body, str) else body
         try:
-            with closing(self._cluster.connection(self.chance.choice(self._cluster.nodes))) as connection:
+            with closing(self._cluster.connection(self.rng.choice(self._cluster.nodes))) as connection:
                 return await connection.request(method, target, [*(headers or {}).items()], content, DEADLINE_S)
         except (Lost, NotSent):
-            return NO_ANSWER
+            return NO_RESPONSE
 
     async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
         """Create or configure a bucket. Raises HarnessError."""
-        for _ in range(PATIENCE_S):
+        for _ in range(TIMEOUT_S):
             if (answer := await self.ask("PUT", target, body, headers)).status == 200:
                 return
         raise HarnessError(f"PUT {target} is answered with {answer.status}: {answer.body[:300]!r}")

@@ -34,7 +34,7 @@ class LifecycleDrill(Drill):
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
-        bucket = self.chance.choice(BUCKETS)
+        bucket = self.rng.choice(BUCKETS)
         await asyncio.gather(
             self._rescue(f"{bucket}/k{number}"),
             self._outlive(f"{bucket}/daily/{number}"),
@@ -53,7 +53,7 @@ class LifecycleDrill(Drill):
         for _ in range(RESCUES):
             if (await self.ask("PUT", target, "same", _OLD)).status != 200:
                 return
-            await asyncio.sleep(self.chance.uniform(0, 0.02))
+            await asyncio.sleep(self.rng.uniform(0, 0.02))
             if (await self.ask("PUT", target, "same")).status != 200:
                 return
             await asyncio.sleep(0.02)

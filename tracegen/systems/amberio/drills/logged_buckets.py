@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from tracegen.core.cluster import Answer
-from tracegen.systems.amberio.drills.drill import NO_ANSWER, Drill, xml
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.drills.drill import NO_RESPONSE, Drill, xml
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
@@ -58,10 +58,10 @@ class LoggedBucketsDrill(Drill):
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
-        folder = f"{self.chance.choice((PLAIN, VERSIONED))}/{number}/"
+        folder = f"{self.rng.choice((PLAIN, VERSIONED))}/{number}/"
         history: list[_Past] = []
         for _ in range(WRITES):
-            path, bodies = folder + self.chance.choice(KEYS), history[-1].bodies if history else {}
+            path, bodies = folder + self.rng.choice(KEYS), history[-1].bodies if history else {}
             if (past := await self._write(path, bodies)) is None:
                 self._unknown.add(path)
                 return
@@ -69,7 +69,7 @@ class LoggedBucketsDrill(Drill):
             self._final |= past.bodies
             await self._read_natively(path, past.bodies[path])
             await self._look(folder, past, is_present=True)
-            await self._look(folder, self.chance.choice(history), is_present=False)
+            await self._look(folder, self.rng.choice(history), is_present=False)
         await self._try_what_must_fail(folder, history[-1])
 
     async def outstanding(self) -> list[str]:
@@ -82,12 +82,12 @@ class LoggedBucketsDrill(Drill):
 
     async def _write(self, path: str, bodies: Bodies) -> _Past | None:
         """Write or delete an object; None if the outcome is unknown."""
-        owed, kind = self._answered, self.chance.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
+        owed, kind = self._answered, self.rng.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
         body: bytes | None = None
         if kind == "delete":
             answer = await self.ask("DELETE", f"/{path}")
         else:
-            body = MARK + self.chance.randbytes(LARGE_BYTES if kind == "large" else 20)
+            body = MARK + self.rng.randbytes(LARGE_BYTES if kind == "large" else 20)
             absent = {"if-none-match": "*"} if bodies.get(path) is None else {}
             answer = await (self._upload(path, body) if kind == "upload" else self.ask("PUT", f"/{path}", body, absent))
         if answer.status >= 500:
@@ -100,7 +100,7 @@ class LoggedBucketsDrill(Drill):
         self._answered = max(seq, self._answered)
         return _Past(seq, {**bodies, path: body}, self.now_ms())
 
-    async def _upload(self, path: str, body: bytes) -> Answer:
+    async def _upload(self, path: str, body: bytes) -> Response:
         """The answer to the last request of an upload in two parts, or to the first one that failed."""
         answer = await self.ask("POST", f"/{path}?uploads")
         if answer.status != 200:
@@ -111,10 +111,10 @@ class LoggedBucketsDrill(Drill):
                 return answer
             parts += xml(Part=xml(PartNumber=number, ETag=header(answer, b"etag")))
         answer = await self.ask("POST", target, xml(CompleteMultipartUpload=parts))
-        return NO_ANSWER if answer.status == 200 and b"<Error>" in answer.body else answer
+        return NO_RESPONSE if answer.status == 200 and b"<Error>" in answer.body else answer
 
     async def _try_what_must_fail(self, folder: str, now: _Past) -> None:
-        path, body = self.chance.choice(sorted(now.bodies.items()))
+        path, body = self.rng.choice(sorted(now.bodies.items()))
         await self._expect("GET", f"/{path}", {"x-amberio-at-seq": str(now.seq + 10**6)}, 400)
         await self._expect("POST", f"{STATE}/restore/{path}", {}, 404 if body is None else 200)
         await self._expect("POST", f"{STATE}/restore/{folder}never", {}, 404)
@@ -130,9 +130,9 @@ class LoggedBucketsDrill(Drill):
     async def _look(self, folder: str, past: _Past, *, is_present: bool) -> None:
         """Read an object, and list the folder. Only a follower needs to be told how recent the present is."""
         when = {"x-amberio-min-seq" if is_present else "x-amberio-at-seq": str(past.seq)}
-        path = folder + self.chance.choice(KEYS)
+        path = folder + self.rng.choice(KEYS)
         body = past.bodies.get(path)
-        start = self.chance.randrange(len(body or b" "))
+        start = self.rng.randrange(len(body or b" "))
         answer = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
         listed = await self._list(folder, when)
         if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
@@ -154,7 +154,7 @@ class LoggedBucketsDrill(Drill):
         bucket, _, prefix = folder.partition("/")
         keys: list[str] = []
         for _ in range(len(KEYS) + 1):
-            query = f"prefix={prefix}&max-keys={self.chance.randint(1, 3)}&marker={keys[-1] if keys else ''}"
+            query = f"prefix={prefix}&max-keys={self.rng.randint(1, 3)}&marker={keys[-1] if keys else ''}"
             if (answer := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
                 return None
             keys += _texts(answer, "Key")
@@ -181,7 +181,7 @@ class LoggedBucketsDrill(Drill):
         paths: list[str] = []
         cursor: str | None = ""
         while cursor is not None and len(paths) == len(set(paths)):
-            query = f"prefix=lo&limit={self.chance.choice((1, 2, 7))}&include_deleted={str(include_deleted).lower()}"
+            query = f"prefix=lo&limit={self.rng.choice((1, 2, 7))}&include_deleted={str(include_deleted).lower()}"
             if (answer := await self.ask("GET", f"{BLOBS}?{query}{cursor and f'&cursor={cursor}'}")).status != 200:
                 return None
             page = msgspec.json.decode(answer.body)
@@ -193,13 +193,13 @@ class LoggedBucketsDrill(Drill):
             self.wrong.append(f"{method} {target} with {headers} is answered with {_told(answer)}, not {status}")
 
 
-def _is(answer: Answer, content: bytes | None) -> bool:
+def _is(answer: Response, content: bytes | None) -> bool:
     return answer.status == 404 if content is None else (answer.status, answer.body) == (206, content)
 
 
-def _texts(answer: Answer, element: str) -> list[str]:
+def _texts(answer: Response, element: str) -> list[str]:
     return re.findall(f"<{element}>(.*?)</{element}>", answer.body.decode())
 
 
-def _told(answer: Answer) -> str:
+def _told(answer: Response) -> str:
     return f"{answer.status} {answer.body[:200]!r}"

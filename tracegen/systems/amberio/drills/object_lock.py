@@ -4,7 +4,7 @@ import asyncio
 from datetime import UTC, datetime
 from typing import Final
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.drills.drill import PAUSE_S, Drill, xml
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
@@ -38,7 +38,7 @@ class ObjectLockDrill(Drill):
     async def story(self, number: int) -> None:
         """See `Drill`."""
         stories = (self._retain, self._retain, self._hold, self._rely_on_default, self._bypass, self._outlast)
-        await self.chance.choice(stories)(f"k{number}")
+        await self.rng.choice(stories)(f"k{number}")
 
     async def outstanding(self) -> list[str]:
         """A retention ends."""
@@ -46,7 +46,7 @@ class ObjectLockDrill(Drill):
         return [f"{each} cannot be deleted, though its retention is over" for each in self._retained]
 
     async def _retain(self, key: str) -> None:
-        mode, other = self.chance.sample(_MODES, 2)
+        mode, other = self.rng.sample(_MODES, 2)
         until_ms, rights = self.now_ms() + RETENTION_MS, _BYPASS if mode == "COMPLIANCE" else {}
         lock = {"x-amz-object-lock-mode": mode, _UNTIL: _iso(until_ms)}
         if not (version := _version(await self.ask("PUT", f"{LOCKED}/{key}", key, lock))):
@@ -55,7 +55,7 @@ class ObjectLockDrill(Drill):
         changes = ((mode, until_ms - 1), (other, until_ms), (other, until_ms + 1))
         weaker = ("", *(xml(Mode=wanted, RetainUntilDate=_iso(at_ms)) for wanted, at_ms in changes))
         for _ in range(ATTACKS):
-            await self.ask("PUT", f"{target}&retention", xml(Retention=self.chance.choice(weaker)), rights)
+            await self.ask("PUT", f"{target}&retention", xml(Retention=self.rng.choice(weaker)), rights)
             found = await self._attack(key, version, rights)
             left = {name: header(found, name.encode()) for name in lock}
             if found.status < 500 and left != lock and self.now_ms() < until_ms:
@@ -117,7 +117,7 @@ class ObjectLockDrill(Drill):
         if found.status == 200 and (until := header(found, _UNTIL.encode()) or "") < least:
             self.wrong.append(f"{BY_DEFAULT}/{key} is retained until {until!r}, not for a day, until {least}")
 
-    async def _attack(self, key: str, version: str, rights: dict[str, str]) -> Answer:
+    async def _attack(self, key: str, version: str, rights: dict[str, str]) -> Response:
         """Send one request that might harm the version, and then read it."""
         path, target = f"{LOCKED}/{key}", f"{LOCKED}/{key}?versionId={version}"
         attacks: tuple[tuple[str, str, str, dict[str, str]], ...] = (
@@ -128,12 +128,12 @@ class ObjectLockDrill(Drill):
             ("PUT", path, "", {"x-amz-copy-source": target}),
             ("DELETE", f"{target}&tagging", "", {}),
         )
-        await self.ask(*self.chance.choice(attacks))
-        await asyncio.sleep(self.chance.random() * RETENTION_MS / 1000 / ATTACKS)
+        await self.ask(*self.rng.choice(attacks))
+        await asyncio.sleep(self.rng.random() * RETENTION_MS / 1000 / ATTACKS)
         return await self.ask("GET", target)
 
 
-def _version(answer: Answer) -> str | None:
+def _version(answer: Response) -> str | None:
     return header(answer, b"x-amz-version-id") if answer.status == 200 else None
 
 

@@ -33,7 +33,7 @@ from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
 
 AGAIN_S: Final = 0.1
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 REFUSALS: Final = 2
 THINK_S_MAX: Final = 7.0
 MEMBERSHIP: Final = "/_admin/v1/membership"
@@ -49,11 +49,11 @@ class Operators(ABC):
     `least_write_quorum` is the smallest that the cluster has had, or has been asked for.
     """
 
-    patience_s = PATIENCE_S
+    timeout_s = TIMEOUT_S
 
     def __init__(self, shape: ClusterShape, seed: str) -> None:
         self.shape = shape
-        self.chance = random.Random(f"{seed}/members")
+        self.rng = random.Random(f"{seed}/members")
         self.late: list[str] = []
         self.least_write_quorum = shape.min_write_replicas
         self.problems: list[str] = []
@@ -70,12 +70,12 @@ class Operators(ABC):
         """The nodes that are not removed."""
 
     @abstractmethod
-    async def unsettled(self) -> list[str]:
+    async def unfinalized(self) -> list[str]:
         """Why the slots are not where they should be; empty if they are."""
 
     async def unfinished(self) -> list[str]:
         """What must be done in the end, and is not yet."""
-        return await self.unsettled()
+        return await self.unfinalized()
 
     async def run(self, step: str) -> None:
         """Take one step of the script. Raises HarnessError if it is none."""
@@ -86,7 +86,7 @@ class Operators(ABC):
                 for epoch in range(int(epochs)):
                     await self.run(f"limit {10**8 + epoch}")
             case ["settle"]:
-                while await self.unsettled() and not self._is_over:  # noqa: ASYNC110 # many things end this
+                while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # many things end this
                     await asyncio.sleep(AGAIN_S)
             case ["sleep", seconds]:
                 await asyncio.sleep(float(seconds))
@@ -112,12 +112,12 @@ class Operators(ABC):
     async def end(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
         if any(step.startswith(("settle", "removed", "plan")) for step in self._steps_left):
-            self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unsettled())}"]
+            self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unfinalized())}"]
         self._is_over, shape = True, self.shape
         everybody = [self._added(node) for node in shape.node_ids]
         in_the_end = {"nodes": everybody, "factor": shape.factor, "write_quorum": shape.min_write_replicas}
         try:
-            async with asyncio.timeout(self.patience_s):
+            async with asyncio.timeout(self.timeout_s):
                 await self._script
                 while not await self._ask("pace", {"is_paused": False, "dead_after_s": 0}):
                     pass
@@ -127,7 +127,7 @@ class Operators(ABC):
                     await asyncio.sleep(5 * AGAIN_S)
         except TimeoutError:
             lines = await self.unfinished() or ["the membership cannot be changed"]
-            return [f"after {self.patience_s:g} s of rest, {'; '.join(lines[:6])}"]
+            return [f"after {self.timeout_s:g} s of rest, {'; '.join(lines[:6])}"]
         return self.problems
 
     async def _follow(self) -> None:
@@ -137,13 +137,13 @@ class Operators(ABC):
 
     async def _improvise(self) -> None:
         while not self._is_over:
-            one, other = self.chance.sample(self.shape.node_ids, 2)
-            swap, factor = f"add {one}, remove {other}", f"factor {self.chance.randint(2, 4)}"
+            one, other = self.rng.sample(self.shape.node_ids, 2)
+            swap, factor = f"add {one}, remove {other}", f"factor {self.rng.randint(2, 4)}"
             steps = (f"add {one}", f"add {one} {other}", swap, swap, f"dead {one}", f"weight {one} 9", factor)
-            if await self._ask("members", self._parsed(self.chance.choice(steps))):
-                await asyncio.sleep(self.chance.uniform(0, THINK_S_MAX / 2))
-                await self._ask("pace", {"bytes_per_s": self.chance.randint(10**6, 10**8)})  # an epoch within a move
-                await asyncio.sleep(self.chance.uniform(0, THINK_S_MAX / 2))
+            if await self._ask("members", self._parsed(self.rng.choice(steps))):
+                await asyncio.sleep(self.rng.uniform(0, THINK_S_MAX / 2))
+                await self._ask("pace", {"bytes_per_s": self.rng.randint(10**6, 10**8)})  # an epoch within a move
+                await asyncio.sleep(self.rng.uniform(0, THINK_S_MAX / 2))
 
     def _added(self, node: str) -> Request:
         """The address is never dialled: all configurations of a run have all nodes."""
@@ -186,18 +186,18 @@ class Operators(ABC):
 class RemoteOperators(Operators):
     """Operators of real nodes, which use the admin API."""
 
-    patience_s = 3 * PATIENCE_S
+    timeout_s = 3 * TIMEOUT_S
 
     def __init__(self, cluster: Cluster, shape: ClusterShape, seed: str) -> None:
         super().__init__(shape, seed)
         self._cluster = cluster
-        self._latest: Mapping[str, Any] = {"epoch": 0, "is_settled": True, "members": []}
+        self._latest: Mapping[str, Any] = {"epoch": 0, "is_finalized": True, "members": []}
 
     async def send(self, topic: Topic, request: Request) -> bool:
         method, target = ("POST", MEMBERSHIP) if topic == "members" else ("PUT", f"{MEMBERSHIP}/pace")
-        answer = await self._request(self.chance.choice(self._cluster.nodes), method, target, request)
+        answer = await self._request(self.rng.choice(self._cluster.nodes), method, target, request)
         if answer is not None and answer.get("epoch", 0) > self._latest["epoch"]:
-            self._latest = {**self._latest, "epoch": answer["epoch"], "is_settled": False}
+            self._latest = {**self._latest, "epoch": answer["epoch"], "is_finalized": False}
         return answer is not None
 
     async def present(self) -> Collection[str]:
@@ -205,17 +205,17 @@ class RemoteOperators(Operators):
         members = (each["member"] for each in self._latest["members"])
         return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
 
-    async def unsettled(self) -> list[str]:
+    async def unfinalized(self) -> list[str]:
         await self._look()
-        if self._latest["is_settled"]:
+        if self._latest["is_finalized"]:
             return []
         progress = {each["member"]["node"]: each["progress"] for each in self._latest["members"] if each["progress"]}
         reasons = (f"{node}: {of[key]}" for node, of in progress.items() for key in ("trouble", "waits_for") if of[key])
-        return [f"epoch {self._latest['epoch']} is not settled", *reasons]
+        return [f"epoch {self._latest['epoch']} is not finalized", *reasons]
 
     async def _look(self) -> None:
         """A node that is out, or cut off, may answer from an earlier epoch."""
-        status = await self._request(self.chance.choice(self._cluster.nodes), "GET", MEMBERSHIP)
+        status = await self._request(self.rng.choice(self._cluster.nodes), "GET", MEMBERSHIP)
         if status is not None and status["epoch"] >= self._latest["epoch"]:
             self._latest = status
 

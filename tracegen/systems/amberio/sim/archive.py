@@ -23,7 +23,7 @@ from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Crossing
 from tracegen.systems.amberio.sim.boto import Fields, Request, SimClient
 from tracegen.systems.amberio.sim.environment import SimClock
-from tracegen.systems.amberio.sim.fake_bucket import Failure, Shelf, generation_of, sha256_of
+from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket, generation_of, sha256_of
 
 LATENCY_S: Final = (0.005, 0.05)
 BYTES_PER_S: Final = 20e6
@@ -61,14 +61,14 @@ class Faults:
 class SimBucket:
     """The bucket and its faults; see `tracegen.backends.archive.interface.ArchiveBehind`.
 
-    Requests that were sent more than `request_life_s` ago are refused. `late` counts the requests that are held back
-    now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3 operation,
-    without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most` its
-    maximum so far. `on_change` is called after each write.
+    Requests that were sent more than `request_lifetime_s` ago are refused. `late` counts the requests that are held
+    back now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3
+    operation, without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most`
+    its maximum so far. `on_change` is called after each write.
     """
 
     def __init__(
-        self, loop: SimLoop, draw: random.Random, nodes: Sequence[str] = (), request_life_s: float = FOR_EVER_S
+        self, loop: SimLoop, draw: random.Random, nodes: Sequence[str] = (), request_lifetime_s: float = FOR_EVER_S
     ) -> None:
         self.faults = Faults()
         self.on_change: Callable[[], None] = lambda: None
@@ -82,14 +82,14 @@ class SimBucket:
         self.in_flight_most = 0
         self._loop = loop
         self._draw = draw
-        self._shelf = Shelf(loop.time)
-        self._life_s = request_life_s
+        self._fake_bucket = FakeBucket(loop.time)
+        self._lifetime_s = request_lifetime_s
         self._ways = {node: Way() for node in nodes}
         self._left_in_silence: list[_Asked] = []
 
     def access(self, name: str) -> Bucket:
         """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
-        client = SimClient(self._shelf, partial(self._send, name))
+        client = SimClient(self._fake_bucket, partial(self._send, name))
         return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
 
     # -- for the harness
@@ -97,24 +97,24 @@ class SimBucket:
     def hold(self, existing: Sequence[Existing], metadata: Mapping[str, str] | None = None) -> None:
         """Have these objects from the start, each with this metadata."""
         for each in existing:
-            self._shelf.put_object(each.key, each.body, Label(each.content_type, dict(metadata or {})), ALWAYS)
-        self._shelf.changes.clear()
+            self._fake_bucket.put_object(each.key, each.body, Label(each.content_type, dict(metadata or {})), ALWAYS)
+        self._fake_bucket.changes.clear()
 
     def objects(self) -> dict[str, tuple[Archived, bytes]]:
         """All objects by key, as stored."""
-        return dict(self._shelf.objects)
+        return dict(self._fake_bucket.objects)
 
     @property
     def uploads(self) -> int:
         """Multipart uploads that have begun and are neither completed nor aborted."""
-        return len(self._shelf.uploads)
+        return len(self._fake_bucket.uploads)
 
     def rot(self, key: str) -> None:
         """Flip a bit of an object, which must not be empty."""
-        about, content = self._shelf.objects[key]
-        rotten = bytearray(content)
-        rotten[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
-        self._shelf.objects[key] = (about, bytes(rotten))
+        about, content = self._fake_bucket.objects[key]
+        corrupt = bytearray(content)
+        corrupt[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
+        self._fake_bucket.objects[key] = (about, bytes(corrupt))
 
     def way(self, node: str) -> Way:
         return self._ways[node]
@@ -125,11 +125,11 @@ class SimBucket:
         for asked in waiting:
             asked.settle(Failure())
 
-    async def try_way(self, node: str, patience_s: float) -> Crossing:
+    async def try_way(self, node: str, timeout_s: float) -> Crossing:
         began_s = self._loop.time()
         result: Literal["answered", "broken", "stalled"]
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 reply = await self._send(node, Request("list_objects", dict))
             result = "broken" if reply == Failure() else "answered"
         except TimeoutError:
@@ -139,15 +139,15 @@ class SimBucket:
     async def contents(self) -> dict[str, Held]:
         return {
             key: Held(len(content), sha256_of(content), generation_of(about.metadata))
-            for key, (about, content) in self._shelf.objects.items()
+            for key, (about, content) in self._fake_bucket.objects.items()
         }
 
     def had_part(self, digest: str) -> bool:
         """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
-        return digest in self._shelf.digests
+        return digest in self._fake_bucket.digests
 
     def changes(self) -> Sequence[Change]:
-        return self._shelf.changes
+        return self._fake_bucket.changes
 
     # -- a request in flight
 
@@ -170,14 +170,14 @@ class SimBucket:
             fate = _Fate(False, Failure(403, "AccessDenied"))
         elif asked.key in self.failing_keys:
             fate = _Fate(False, Failure(500, "InternalError"))
-        elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_answer"):
-            fate = _Fate(asked.glitch.kind == "lost_answer", Failure())
+        elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_response"):
+            fate = _Fate(asked.glitch.kind == "lost_response", Failure())
         else:
             fate = self._draw_fate_of_way(asked) or fate
         if fate.late_s:
             self._hold_back(asked, fate)
         else:
-            self._carry_out(asked, fate)
+            self._execute(asked, fate)
 
     def _hold_back(self, asked: "_Asked", fate: "_Fate") -> None:
         self.late += 1
@@ -188,10 +188,10 @@ class SimBucket:
     def _arrive_late(self, asked: "_Asked") -> None:
         self.late -= 1
         if not self._is_kept_away(asked):
-            self._carry_out(asked, _Fate(True, None))
+            self._execute(asked, _Fate(True, None))
 
-    def _carry_out(self, asked: "_Asked", fate: "_Fate") -> None:
-        if self._loop.time() - asked.at_s > self._life_s:
+    def _execute(self, asked: "_Asked", fate: "_Fate") -> None:
+        if self._loop.time() - asked.at_s > self._lifetime_s:
             fate = _Fate(False, Failure(403, "RequestTimeTooSkewed"))
         self.requests[asked.operation] += 1
         self.in_flight += 1
@@ -199,7 +199,7 @@ class SimBucket:
         answer: Fields = {}
         error = fate.error
         if fate.is_done:
-            self._shelf.sent_at_s = asked.at_s
+            self._fake_bucket.sent_at_s = asked.at_s
             try:
                 answer = asked.step()
             except Failure as refusal:
@@ -208,7 +208,7 @@ class SimBucket:
                 self.on_change()
         size_bytes = answer["ContentLength"] if "Body" in answer else 0
         self._later(
-            asked.held_s("late_answer"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent)
+            asked.held_s("late_response"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent)
         )
 
     def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
@@ -254,7 +254,7 @@ class SimBucket:
         late = faults.late if operation in WRITES else 0.0
         if not (faults.throttle or faults.lose or faults.cut or late):
             return None
-        chance, is_half = self._draw.random(), self._draw.random() < 0.5
+        rng, is_half = self._draw.random(), self._draw.random() < 0.5
         broke = Failure()
         late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
         shares: Sequence[tuple[float, str, _Fate]] = (
@@ -264,14 +264,14 @@ class SimBucket:
             (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
         )
         for share, name, fate in shares:
-            if chance < share:
+            if rng < share:
                 way.done[name] += 1
                 return fate
-            chance -= share
+            rng -= share
         return None
 
     def _draw_fate(self, operation: str) -> "_Fate":
-        chance, is_half = self._draw.random(), self._draw.random() < 0.5
+        rng, is_half = self._draw.random(), self._draw.random() < 0.5
         faults = self.faults
         if faults.refuse:
             self.done["refuse"] += 1
@@ -280,13 +280,13 @@ class SimBucket:
             return _Fate(True, None)
         throttled = faults.throttle
         failed = throttled + faults.fail
-        if chance < throttled:
+        if rng < throttled:
             self.done["throttle"] += 1
             return _Fate(False, Failure(503, "SlowDown", faults.retry_after_s))
-        if chance < failed:
+        if rng < failed:
             self.done["fail"] += 1
             return _Fate(is_half, Failure(500, "InternalError"))
-        if chance < failed + faults.lose:
+        if rng < failed + faults.lose:
             self.done["lose"] += 1
             return _Fate(True, Failure(), is_silent=is_half)
         return _Fate(True, None)

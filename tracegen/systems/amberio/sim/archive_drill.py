@@ -132,7 +132,7 @@ class ArchiveDrill(Drill):
 
     def _refusals(self, node: str) -> list[str]:
         inside = self._cluster.sim_node(node).inside()
-        return [row.path for row in (inside.rows if inside else ()) if row.register and row.register.set_aside]
+        return [row.path for row in (inside.rows if inside else ()) if row.register and row.register.quarantined]
 
     async def _lock_the_null_version(self, bucket: str) -> None:
         """A version from before versioning may have been evicted, so a newer one has it written again, lock and all."""

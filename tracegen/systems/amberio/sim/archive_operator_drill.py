@@ -13,7 +13,7 @@ import msgspec
 
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, ModeRule
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.drills.drill import Drill, xml
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.workload.existing import STATE
@@ -110,7 +110,12 @@ class ArchiveOperatorDrill(Drill):
         await asyncio.sleep(OUTAGE_S)
         states = await self._states_once("the write waits", lambda state: state["pending"])
         for state in states:
-            found = state["pending"], state["pending_bytes"], state["set_aside"], abs(state["oldest_s"] - OUTAGE_S) < 5
+            found = (
+                state["pending"],
+                state["pending_bytes"],
+                state["quarantined"],
+                abs(state["oldest_s"] - OUTAGE_S) < 5,
+            )
             self._expect("the lag in an outage", found, (1, 5, 0, True))
         is_reported = any(state["trouble"] and state["shipping_failures"] for state in states)
         self._expect("whether an outage is reported", is_reported, True)
@@ -165,8 +170,8 @@ class ArchiveOperatorDrill(Drill):
         if found != promised:
             self.wrong.append(f"{what}: {found}, and not {promised}")
 
-    async def _request(self, method: str, target: str, body: str = "", node: str | None = None) -> Answer:
-        with closing(self._cluster.connection(node or self.chance.choice(self._cluster.nodes))) as connection:
+    async def _request(self, method: str, target: str, body: str = "", node: str | None = None) -> Response:
+        with closing(self._cluster.connection(node or self.rng.choice(self._cluster.nodes))) as connection:
             return await connection.request(method, target, [], body.encode(), WAIT_S)
 
     async def _post(self, operation: str, status: int) -> object:

@@ -86,13 +86,13 @@ def audit(
     return problems
 
 
-def rotten_rows(databases: Databases) -> list[str]:
+def corrupt_rows(databases: Databases) -> list[str]:
     """One line for each register that is still lost on a disk, long after nodes should have recovered it."""
     problems = []
     for node, files in databases.items():
         for open_engine in files:
             with closing(open_engine()) as engine:
-                found = check_page(engine, "", PATHS_MAX).rotten
+                found = check_page(engine, "", PATHS_MAX).corrupt
             problems += [
                 f"the row of {row.path} on {node} has rotted, and was never recovered"
                 for row in found
@@ -170,11 +170,11 @@ def _replaced(disks: Mapping[str, SimDisk | SimDisks], nodes: Iterable[str], hol
 
 
 def _digests(disk: SimDisk | SimDisks) -> dict[str, bool]:
-    """The parts on a disk, including those set aside as rotten, and whether each has the right bytes."""
+    """The parts on a disk, including those set aside as corrupt, and whether each has the right bytes."""
     found: dict[str, bool] = {}
     for name, content in disk.files():
         file = PurePath(name)
-        if file.parent.name in ("parts", "shards", "rotten"):
+        if file.parent.name in ("parts", "shards", "corrupt"):
             digest = file.name
             is_right = digest in disk.rotted or is_intact(digest, content)
             found[digest] = found.get(digest, False) or is_right
@@ -189,7 +189,7 @@ def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
     heads: Heads = {}
     for open_engine in engines:
         with closing(open_engine()) as engine:
-            # a rotten row that no node has noticed yet is a lost register
+            # a corrupt row that no node has noticed yet is a lost register
             rows, _ = engine.scan(Scan("", None, PATHS_MAX, True, True, True, HEADS_BYTES_MAX, may_skip=True))
         assert not rows.has_more, "there are more paths than an audit looks at"
         heads |= {path: (each.accepted, each.head) for path, each in rows.registers if each.head is not None}

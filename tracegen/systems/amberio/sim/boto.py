@@ -20,7 +20,7 @@ from botocore.response import StreamingBody
 
 from impl.archive.bucket import Condition, Label
 from impl.archive.interface import Archived, Page
-from tracegen.systems.amberio.sim.fake_bucket import Failure, Shelf
+from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket
 
 ENDPOINT: Final = "https://simulated"
 READ_S: Final = 120.0
@@ -61,8 +61,8 @@ class SimClient(Executor):
     Nothing can block here, so the work of a thread is run twice: up to its one request, and again with the answer.
     """
 
-    def __init__(self, shelf: Shelf, send: Send) -> None:
-        self._shelf = shelf
+    def __init__(self, fake_bucket: FakeBucket, send: Send) -> None:
+        self._fake_bucket = fake_bucket
         self._send = send
         self._reply: Fields | Exception | None = None
 
@@ -80,7 +80,7 @@ class SimClient(Executor):
 
     def _call(self, method: str, **given: object) -> Fields:
         if self._reply is None:
-            raise _Blocked(_request(self._shelf, method, given))
+            raise _Blocked(_request(self._fake_bucket, method, given))
         if isinstance(self._reply, Failure):
             raise _error(self._reply, method)
         if isinstance(self._reply, Exception):
@@ -102,37 +102,39 @@ class SimClient(Executor):
             done.set_exception(error)
 
 
-def _request(shelf: Shelf, method: str, given: Fields) -> Request:
+def _request(fake_bucket: FakeBucket, method: str, given: Fields) -> Request:
     operation = method.replace("_multipart", "").removesuffix("_v2")
     key = "" if operation == "abort_upload" else given.get("Key", "")
-    return Request(operation, partial(_answer, shelf, operation, given), key, len(given.get("Body", b"")))
+    return Request(operation, partial(_answer, fake_bucket, operation, given), key, len(given.get("Body", b"")))
 
 
-def _answer(shelf: Shelf, operation: str, given: Fields) -> Fields:
+def _answer(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
     key, upload = given.get("Key", ""), given.get("UploadId", "")
     condition = Condition(given.get("IfMatch", "").strip('"') or None, given.get("IfNoneMatch") == "*")
     answer: Fields = {}
     match operation:
         case "put_object":
-            answer = _etag(shelf.put_object(key, _body(given), _label(given), condition))
+            answer = _etag(fake_bucket.put_object(key, _body(given), _label(given), condition))
         case "get_object":
             first, last = map(int, given["Range"].removeprefix("bytes=").split("-"))
-            answer = _range(*shelf.get_object(key, first, last + 1, condition.if_match), first)
+            answer = _range(*fake_bucket.get_object(key, first, last + 1, condition.if_match), first)
         case "head_object":
-            answer = _described(shelf.head_object(key))
+            answer = _described(fake_bucket.head_object(key))
         case "delete_object":
-            shelf.delete_object(key, condition.if_match)
+            fake_bucket.delete_object(key, condition.if_match)
         case "list_objects":
-            answer = _listed(shelf.list_objects(given.get("Prefix", ""), given.get("StartAfter"), given["MaxKeys"]))
+            answer = _listed(
+                fake_bucket.list_objects(given.get("Prefix", ""), given.get("StartAfter"), given["MaxKeys"])
+            )
         case "create_upload":
-            answer = {"UploadId": shelf.create_upload(key, _label(given))}
+            answer = {"UploadId": fake_bucket.create_upload(key, _label(given))}
         case "upload_part":
-            answer = _etag(shelf.upload_part(upload, given["PartNumber"], _body(given)))
+            answer = _etag(fake_bucket.upload_part(upload, given["PartNumber"], _body(given)))
         case "complete_upload":
             parts = [(part["PartNumber"], part["ETag"].strip('"')) for part in given["MultipartUpload"]["Parts"]]
-            answer = _etag(shelf.complete_upload(upload, parts, condition))
+            answer = _etag(fake_bucket.complete_upload(upload, parts, condition))
         case "abort_upload":
-            shelf.abort_upload(upload)
+            fake_bucket.abort_upload(upload)
         case _:
             raise Failure(501, "NotImplemented")
     return answer

@@ -27,11 +27,11 @@ from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork, Way
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import Crossing, NodeState
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.sim import stripes
 from tracegen.systems.amberio.sim.archive import SimBucket
-from tracegen.systems.amberio.sim.audit import audit, rotten_rows, rows_left, unstored
+from tracegen.systems.amberio.sim.audit import audit, corrupt_rows, rows_left, unstored
 from tracegen.systems.amberio.sim.connection import SimConnection
 from tracegen.systems.amberio.sim.corruption import rot, rot_database, rot_log
 from tracegen.systems.amberio.sim.detector_drill import DetectorDrill
@@ -44,7 +44,7 @@ from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.old_copies import old_for_certain
 from tracegen.systems.amberio.sim.query_audit import audit_queries
 from tracegen.systems.amberio.sim.quiescence import Rest
-from tracegen.systems.amberio.sim.rules import DRILLS, SimCourier
+from tracegen.systems.amberio.sim.rules import DRILLS, SimDeliveryClient
 from tracegen.systems.amberio.sim.settings import (
     SECRET,
     body_settings,
@@ -120,13 +120,13 @@ class SimWire:
 class SimCluster:
     """One cluster for one run: see `face.Cluster` and `nemesis/powers.py`.
 
-    With `trace`, each incarnation writes its trace into `places.traces`.
+    With `trace`, each incarnation writes its trace into `run_paths.traces`.
     """
 
     def __init__(
         self,
         shape: ClusterShape,
-        places: RunPlaces,
+        run_paths: RunPaths,
         loop: SimLoop,
         seed: str,
         *,
@@ -140,9 +140,9 @@ class SimCluster:
         loop.latency = self._work_s
         loop.lateness = functools.partial(self._lateness_s, random.Random(f"{seed}/late"))
         self._draw = random.Random(f"{seed}/sim")
-        chance, secret = random.Random(f"{seed}/network"), Secret(SECRET)
-        self.network = SimNetwork(loop, shape.node_ids, chance, LATENCY_S, BYTES_PER_S, secret)
-        self._places = places
+        rng, secret = random.Random(f"{seed}/network"), Secret(SECRET)
+        self.network = SimNetwork(loop, shape.node_ids, rng, LATENCY_S, BYTES_PER_S, secret)
+        self._run_paths = run_paths
         self._names = shape.node_ids
         self._has_drill = shape.drill == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
@@ -151,13 +151,13 @@ class SimCluster:
         self._paths: dict[str, None] = {}
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
-        traces = places.traces if trace else None
-        self._settings = settings = settings_of(shape, traces, places.disks, limits, archive)
+        traces = run_paths.traces if trace else None
+        self._settings = settings = settings_of(shape, traces, run_paths.disks, limits, archive)
         self._bucket: SimBucket | None = None
         if archive.is_there:
-            chance = random.Random(f"{seed}/archive")
-            self._bucket = SimBucket(loop, chance, self._names, archive.request_life_s)
-        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_life_s)
+            rng = random.Random(f"{seed}/archive")
+            self._bucket = SimBucket(loop, rng, self._names, archive.request_lifetime_s)
+        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_lifetime_s)
         table = cluster_table(shape)
         self._table = cluster_table(dataclasses.replace(shape, spares=0))  # as it is in the end
         if wrong := next((nodes for nodes in table.table if len(set(nodes)) != shape.factor), None):
@@ -186,7 +186,7 @@ class SimCluster:
             node.on_removed = functools.partial(self._removed, node)
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
-            node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
+            node.delivery_client = SimDeliveryClient(self._drill, f"{seed}/{node.name}") if self._drill else None
         self.glitching = Glitching(loop, self._nodes)
         self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
@@ -280,7 +280,7 @@ class SimCluster:
     def _watch_removals(self) -> None:
         insides = [inside for node in self._nodes.values() if (inside := node.inside())]
         for membership in (inside.running.node.membership() for inside in insides):
-            if membership.is_settled and membership.epoch > self._settled_epoch:
+            if membership.is_finalized and membership.epoch > self._settled_epoch:
                 self._settled_epoch = membership.epoch
                 self._problems += stripes.when_settled(self._disks, insides, membership)
 
@@ -318,7 +318,7 @@ class SimCluster:
         insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}
         if self._settings.trace.enabled:
             self.flush_traces()
-            self._problems += untraced(self._places.traces, insides, self._removed_files, self._lost_registers)
+            self._problems += untraced(self._run_paths.traces, insides, self._removed_files, self._lost_registers)
         views = {name: inside.running.liveness for name, inside in insides.items()}
         if self._has_drill and len(views) == len(self._nodes):
             self._problems += await DetectorDrill(self, views).run()
@@ -332,14 +332,14 @@ class SimCluster:
             held = self._bucket.objects().items()
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
-            self._places.archive_changes.write_bytes(b"".join(lines))
+            self._run_paths.archive_changes.write_bytes(b"".join(lines))
         problems = [f"an exception nobody caught: {error}" for error in self.loop.errors]
         problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
         table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
-        problems += rotten_rows(self._databases)
+        problems += corrupt_rows(self._databases)
         if self.operators.shape.tombstone_grace_s:
-            problems += rows_left(self._databases, self._places.traces)
+            problems += rows_left(self._databases, self._run_paths.traces)
         return problems
 
     def close(self) -> None:
@@ -376,11 +376,11 @@ class SimCluster:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
-        old = old_for_certain(self._places.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
+        old = old_for_certain(self._run_paths.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
         disks = self.numbered_disks(node)
         return sum(disks[number].put_back() for number in sorted(old))
 
-    async def rot_rows(self, node: str, seed: str, table: str) -> int:
+    async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         if table == "log":
@@ -435,15 +435,15 @@ class SimCluster:
     def wire(self, source: str, target: str) -> SimWire:
         return SimWire(self.network, source, target)
 
-    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
         """Check whether a request gets an answer over a connection that the source opens."""
         began_s = self.loop.time()
         there = self.network.ways[source, target]
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 is_answered = await self._cross(source, target) and await self._cross(target, source, there)
         except TimeoutError:
-            return Crossing("stalled", patience_s * 1000)
+            return Crossing("stalled", timeout_s * 1000)
         return Crossing("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
 
     async def _cross(self, source: str, target: str, dialled: Way | None = None) -> bool:
@@ -458,11 +458,11 @@ class SimCluster:
         way.passed_bytes += PROBE_BYTES
         return True
 
-    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
         if self.network.ways[source, target].is_cut:
             return True
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 await self.network.probe(source, target)
         except TimeoutError:
             return False

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.sim.node import CUT, LATE, settle
 from tracegen.systems.amberio.sim.transfer import draw_transfer
@@ -29,7 +29,7 @@ class SimConnection:
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Answer:
+    ) -> Response:
         """Raises NotSent if the request certainly never reached the node, and Lost if it may have."""
         cluster, name = self._cluster, self._node
         cluster.asked(_path_in(target))
@@ -58,7 +58,7 @@ class SimConnection:
         await cluster.loop.sleep(latency_s)
         answer, content = answered
         named = {name.lower().encode(): value.encode("latin-1") for name, value in answer.headers}
-        return Answer(answer.status, named, content)
+        return Response(answer.status, named, content)
 
     def close(self) -> None:
         return None

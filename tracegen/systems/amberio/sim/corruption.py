@@ -35,7 +35,8 @@ def rot(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int
 def rot_log(disk: SimDisk, seed: str) -> int:
     """Flip a bit in the log that a killed node left: in its header, or in its first frame. Returns 0 if there is none.
 
-    Rot in the last two commits looks like a power cut (docs/internals/bit-rot.md), so a frame rots only if it is before those.
+    Rot in the last two commits looks like a power cut (docs/internals/bit-rot.md), so a frame rots only if it is before
+    those.
     """
     draw = random.Random(seed)
     logs = [disk.open(name).content for name, content in disk.files(".db-wal") if len(content) >= LOG_HEADER_BYTES]
@@ -85,6 +86,6 @@ def rot_database(connection: apsw.Connection, seed: str, only: Sequence[str] = (
 
 def flipped(found: bytes, draw: random.Random) -> bytes:
     """The same bytes, but for one bit."""
-    rotten = bytearray(found)
-    rotten[draw.randrange(len(rotten))] ^= 1 << draw.randrange(8)
-    return bytes(rotten)
+    corrupt = bytearray(found)
+    corrupt[draw.randrange(len(corrupt))] ^= 1 << draw.randrange(8)
+    return bytes(corrupt)

@@ -1,8 +1,8 @@
 """The disks of a simulated node that has several: one `SimDisk` per data directory, selected by path.
 
-For the node it implements the Disk interface of `impl/environment.py`. A fault of the whole machine affects all disks. Faults
-of "the disk" (room, errors, slowness) affect one of them, the same one throughout a run, and the node must go on with
-the others.
+For the node it implements the Disk interface of `impl/environment.py`. A fault of the whole machine affects all disks.
+Faults of "the disk" (room, errors, slowness) affect one of them, the same one throughout a run, and the node must go on
+with the others.
 """
 
 import random
@@ -83,9 +83,9 @@ class SimDisks:
         """The digests of the parts that cannot be read."""
         return set[str]().union(*(disk.unreadable for disk in self._all))
 
-    def is_rotten(self, digest: str) -> bool:
+    def is_corrupt(self, digest: str) -> bool:
         """Does the content of this part no longer match its name?"""
-        return any(disk.is_rotten(digest) for disk in self._all)
+        return any(disk.is_corrupt(digest) for disk in self._all)
 
     @property
     def rotted(self) -> set[str]:
@@ -99,8 +99,8 @@ class SimDisks:
 
     # -- faults of one disk
 
-    def leave_room(self, room_bytes: int | None) -> None:
-        self._bad.leave_room(room_bytes)
+    def leave_free_space(self, free_bytes: int | None) -> None:
+        self._bad.leave_free_space(free_bytes)
 
     def refused(self) -> int:
         return self._bad.refused()

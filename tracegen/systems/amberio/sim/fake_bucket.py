@@ -29,7 +29,7 @@ class _Upload:
         self.parts: dict[int, tuple[str, bytes]] = {}  # etag, bytes
 
 
-class Shelf:
+class FakeBucket:
     """The content of the bucket. Each method is an S3 request, carried out at one instant, and may raise Failure."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:

@@ -22,7 +22,7 @@ from tracegen.systems.amberio.sim.node import SimNode
 
 FRAMES: Final = 4
 """How many of the innermost calls tell wait points apart."""
-KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_answer", "failed_call"), "lost_answer")
+KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_response", "failed_call"), "lost_response")
 SHORTEST: Final = 0.02
 """Durations are log-uniform, from this share of the longest."""
 CHANCE_MAX: Final = 0.5
@@ -96,11 +96,11 @@ def _full(node: SimNode) -> Iterator[None]:
     Nor a disk that another fault is filling, whose probe would count these refusals as its own effect.
     """
     own = (node.disk.at(each.path) for each in node.settings.node(node.name).disks)
-    disks = [disk for disk in own if node.is_serving and disk.room_bytes is None]
+    disks = [disk for disk in own if node.is_serving and disk.free_bytes is None]
     for disk in disks:
-        disk.leave_room(0)
+        disk.leave_free_space(0)
     try:
         yield
     finally:
         for disk in disks:
-            disk.leave_room(None)
+            disk.leave_free_space(None)

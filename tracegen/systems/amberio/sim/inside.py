@@ -21,7 +21,7 @@ from impl.node.replica.grants import Grants
 from impl.node.startup.running import Running
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
-from impl.storage.engine import Engine, RottenRows
+from impl.storage.engine import CorruptRows, Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.memory import ENTRY_BYTES, Budget
 from impl.storage.opened import INCARNATION
@@ -137,7 +137,7 @@ class Inside:
             if register is None or register.head is None or path.startswith(UPLOAD_PARTS_START):
                 continue
             head = register.head
-            is_archived = not head.version and register.is_settled and register.archived >= head.generation
+            is_archived = not head.version and register.is_finalized and register.archived >= head.generation
             for ref in replicated(head.parts):
                 uses.setdefault((at, ref.digest), []).append(Use(path, is_archived))
             for ref in (ref for version in head.older for ref in replicated(version.parts)):
@@ -148,7 +148,7 @@ class Inside:
         """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
         backlog = self.store.backlog
         waiting = zip(*(store.engine.waiting() for store in self._all), strict=True)
-        yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), tuple(map(sum, waiting)))
+        yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), tuple(map(sum, waiting)))
         for store in self._all:
             digests = {slot: digest for slot, digest in store.digests._digests.items() if digest}
             yield Copy(f"slot digests of disk {store.disk}", digests, counted(store.engine.accepted()))
@@ -190,7 +190,7 @@ class Inside:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
         held = self.running.in_use.now()
         node = self.running.node
-        grants = cast(MethodType, node._coordinator._naming.recalled).__self__
+        grants = cast(MethodType, node._coordinator._pinning.recalled).__self__
         held["changes of leased paths"] = len(cast(Grants, grants)._changes)
         held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
         recoverers = (each for each in self.running.collectors if isinstance(each, Recoverer))
@@ -229,5 +229,5 @@ def _paths(store: RegisterStore) -> list[tuple[str, int]]:
 def _read(store: RegisterStore, path: str) -> Register | None:
     try:
         return store.engine.read_all([path]).get(path)
-    except RottenRows:
+    except CorruptRows:
         return None

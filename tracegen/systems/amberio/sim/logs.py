@@ -14,9 +14,9 @@ import apsw
 import structlog
 
 from impl.errors import AmberioError
-from impl.storage.engine import RottenRows
+from impl.storage.engine import CorruptRows
 
-_OF_FAULTS: Final = (AmberioError, OSError, apsw.Error, RottenRows)
+_OF_FAULTS: Final = (AmberioError, OSError, apsw.Error, CorruptRows)
 
 
 @functools.cache

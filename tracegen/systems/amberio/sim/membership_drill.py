@@ -36,7 +36,7 @@ from impl.node.membership.changes import MembershipChange, PaceChange
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.core.errors import HarnessError, StruckAgain
+from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.drills.operators import AGAIN_S, Operators, Request, Topic
 from tracegen.systems.amberio.sim.ledger_audit import audit_ledger, audit_totals, mend, missing_copies
@@ -115,7 +115,7 @@ class MembershipDrill(Operators):
         starting.result()
 
     async def send(self, topic: Topic, request: Request) -> bool:
-        node = self.chance.choice(self._nodes)
+        node = self.rng.choice(self._nodes)
         if (inside := node.inside()) is None or inside.running.node.not_ready():
             return False
         changes = inside.running.moves.changes
@@ -132,14 +132,14 @@ class MembershipDrill(Operators):
     async def present(self) -> Collection[str]:
         return self._latest().present
 
-    async def unsettled(self) -> list[str]:
-        return list(self._unsettled())
+    async def unfinalized(self) -> list[str]:
+        return list(self._unfinalized())
 
     async def unfinished(self) -> list[str]:
-        return [*self._unsettled(), *self._left_over()]
+        return [*self._unfinalized(), *self._left_over()]
 
     def _member(self) -> SimNode:
-        return self.chance.choice([node for node in self._nodes if node.name in self._latest().serving])
+        return self.rng.choice([node for node in self._nodes if node.name in self._latest().serving])
 
     async def _at_a_member(self, work: Callable[[Moves], Coroutine[Any, Any, Result]]) -> Result:
         """Raises HarnessError if a fault has ended it."""
@@ -160,7 +160,7 @@ class MembershipDrill(Operators):
 
     async def _audit_ledger(self) -> list[str]:
         while not self._is_over:
-            if (found := await audit_ledger(self.chance.choice(self._nodes), self._nodes, self.shape)) is not None:
+            if (found := await audit_ledger(self.rng.choice(self._nodes), self._nodes, self.shape)) is not None:
                 return found
             await asyncio.sleep(AGAIN_S)
         return ["the load ended before the ledger had made a pass"]
@@ -177,9 +177,9 @@ class MembershipDrill(Operators):
         known = (inside.running.node.membership() for node in self._nodes if (inside := node.inside()))
         return max(known, key=lambda membership: membership.epoch)
 
-    def _unsettled(self) -> Iterator[str]:
-        if not (latest := self._latest()).is_settled:
-            yield f"epoch {latest.epoch} is not settled"
+    def _unfinalized(self) -> Iterator[str]:
+        if not (latest := self._latest()).is_finalized:
+            yield f"epoch {latest.epoch} is not finalized"
             for node in self._nodes:
                 if inside := node.inside():
                     yield from (f"{node.name}: {text}" for text in inside.running.moves.progress.notes)
@@ -211,5 +211,5 @@ def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
 
 def _unless_struck_again(starting: asyncio.Task[None]) -> None:
     """Raise the error of a start, which the loop reports."""
-    with suppress(StruckAgain, asyncio.CancelledError):
+    with suppress(HitByAnotherFault, asyncio.CancelledError):
         starting.result()

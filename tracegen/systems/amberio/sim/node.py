@@ -18,7 +18,7 @@ from impl.access.iam.directory import Directory
 from impl.access.settings import MonitoringSettings
 from impl.api.archive import ArchiveApi
 from impl.api.guard import Guard
-from impl.api.http.exchange import Answer, Operation, Request, answer_to
+from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.iam.api import IamApi
 from impl.api.native import NativeApi
@@ -34,19 +34,19 @@ from impl.errors import AmberioError
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import configured
 from impl.node.startup.bootstrap import Uninitialised
-from impl.node.startup.opening import Doors, OpenLogTier
+from impl.node.startup.opening import Environment, OpenLogTier
 from impl.node.startup.running import Running
 from impl.node.startup.start import start_node
 from impl.request_scope import DocumentBudget
 from impl.server.lakehouse import Lakehouse
 from impl.services.catalog.files import Objects
 from impl.services.encryption.service import Encryption
-from impl.services.jobs.delivery import Courier
+from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.core.errors import HarnessError, StruckAgain
+from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.audit import digests_in
 from tracegen.systems.amberio.sim.disks import SimDisks
@@ -63,13 +63,13 @@ HALF_DONE_WRITES_MAX: Final = 8
 """A kill during work on the disk lets fewer writes than this complete."""
 ACCEPT_S: Final = 0.3
 """For how long after it has deleted a part a node is watched for a head that was being written, and names it."""
-ENDLESS: Final = ("BackgroundTask._keep_looking", "Channel.keep", "Peers._watch")
+ENDLESS: Final = ("BackgroundTask._repeat", "Channel.keep", "Peers._watch")
 """The tasks that run as long as their node does."""
 
 Result = TypeVar("Result")
 CUT: Final = "cut"
 LATE: Final = "late"
-Answered = tuple[Answer, bytes] | Literal["cut", "late"]
+Answered = tuple[Response, bytes] | Literal["cut", "late"]
 """An answer with its whole body, or why there is none: the connection was cut, or the client has timed out."""
 
 
@@ -123,7 +123,7 @@ class SimNode:
         self.failed: list[str] = []
         self.violations: dict[str, None] = {}
         self.is_dark = False
-        self.courier: Courier | None = None
+        self.delivery_client: DeliveryClient | None = None
         """With one, the node runs the jobs that carry out the rules of buckets."""
         self.log_tier: OpenLogTier | None = None
         """Opens its log tier, if its settings have one."""
@@ -187,10 +187,10 @@ class SimNode:
             running = await self._unless_ended(now, self._start(is_new))
         except AmberioError as error:
             self._end(now)
-            kind = StruckAgain if self._is_struck(now) else HarnessError  # that fault starts it when it ends
+            kind = HitByAnotherFault if self._is_struck(now) else HarnessError  # that fault starts it when it ends
             raise kind(f"{self.name} does not start: {error}") from error
         if running is None:
-            raise StruckAgain(f"{self.name} was killed while it started")
+            raise HitByAnotherFault(f"{self.name} was killed while it started")
         now.running = running
         now.marks = Inside(running).marks_on_disk
         self.check_marks()
@@ -218,8 +218,8 @@ class SimNode:
         now.routes = HotRoutes(now.all_routes)
         self._network.listen(self.name, running.rpc, now.context)
         now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
-        if self.courier is not None:
-            now.context.run(running.run, s3.jobs(self.courier))
+        if self.delivery_client is not None:
+            now.context.run(running.run, s3.jobs(self.delivery_client))
         self._loop.create_task(self._watch(now, running), context=now.context.copy())
 
     def kill(self, *, power_cut: bool) -> int:
@@ -276,20 +276,20 @@ class SimNode:
                 incarnation.running.abandon()
         self._buried.clear()
 
-    def command(self, prepare: Callable[[Settings, ClusterTable, str, Doors], None]) -> str:
+    def command(self, prepare: Callable[[Settings, ClusterTable, str, Environment], None]) -> str:
         """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
         try:
-            prepare(self.settings, self._table, self.name, self._doors(is_new=False))
+            prepare(self.settings, self._table, self.name, self._environment(is_new=False))
         except AmberioError as error:
             return str(error)
         return ""
 
     async def _start(self, is_new: bool) -> Running:
         log = structlog.get_logger("amberio")
-        return await start_node(self.settings, self._table, self.name, log, self._doors(is_new))
+        return await start_node(self.settings, self._table, self.name, log, self._environment(is_new))
 
-    def _doors(self, is_new: bool) -> Doors:
-        return Doors(
+    def _environment(self, is_new: bool) -> Environment:
+        return Environment(
             clock=self.clock,
             random=self._random,
             disk=self.disk,
@@ -468,7 +468,7 @@ class SimNode:
     ) -> None:
         asked = now.asked[number]
         request.received_ms = self.clock.now_ms()
-        answer = await answer_to(request, self._operation(now, request))
+        answer = await respond_to(request, self._operation(now, request))
         running.flush()  # events must be written before the answer that depends on them
         content = answer.body
         try:

@@ -28,7 +28,7 @@ def misplaced(first: Membership, now: Membership) -> Iterator[str]:
             yield f"the slot {slot} swaps a live replica before a dead one"
         if not group.sides and group.is_claimable and group.preferred != first.groups[slot].preferred:
             yield f"{group.preferred} may claim paths of the slot {slot}, as another node could before"
-    if now.is_settled and len(now.nodes("active")) >= now.factor:
+    if now.is_finalized and len(now.nodes("active")) >= now.factor:
         yield from _short_of_goal(now)
 
 
@@ -42,9 +42,9 @@ def moved_needlessly(first: Membership, now: Membership, old: str, new: str) -> 
 def unfair_shares(now: Membership) -> Iterator[str]:
     """The nodes whose number of slots is far from what drawing by weight gives. Each must have a rack of its own."""
     weights = {member.node: member.weight for member in now.members if member.state == "active"}
-    chance, drawn = random.Random(0), Counter[str]()
+    rng, drawn = random.Random(0), Counter[str]()
     for _ in range(DRAWS):
-        drawn.update(sorted(weights, key=lambda node: chance.expovariate(weights[node]))[: now.factor])
+        drawn.update(sorted(weights, key=lambda node: rng.expovariate(weights[node]))[: now.factor])
     held, slots = Counter(node for group in now.groups for node in group.nodes), len(now.groups)
     for node, weight in weights.items():
         share = drawn[node] / DRAWS
@@ -54,12 +54,12 @@ def unfair_shares(now: Membership) -> Iterator[str]:
 
 def _short_of_goal(now: Membership) -> Iterator[str]:
     racks = {member.node: member.rack for member in now.members if member.state == "active"}
-    yield from (f"it is settled, and {node} is not removed" for node in now.nodes("leaving", "dead"))
+    yield from (f"it is finalized, and {node} is not removed" for node in now.nodes("leaving", "dead"))
     for slot, group in enumerate(now.groups):
         nodes = ", ".join(group.nodes)
         if len(group.nodes) != now.factor or len(racks.keys() & set(group.nodes)) != now.factor:
-            yield f"it is settled with the factor {now.factor}, and the slot {slot} is on {nodes}"
+            yield f"it is finalized with the factor {now.factor}, and the slot {slot} is on {nodes}"
         elif len({racks[node] for node in group.nodes}) < min(now.factor, len(set(racks.values()))):
             yield f"the slot {slot} is on {nodes}, which share a rack while another has no replica"
         if group.write_quorum != now.write_quorum:
-            yield f"it is settled with the write quorum {now.write_quorum}, and slots have {group.write_quorum}"
+            yield f"it is finalized with the write quorum {now.write_quorum}, and slots have {group.write_quorum}"

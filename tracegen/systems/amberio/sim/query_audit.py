@@ -48,12 +48,12 @@ SCANS: Final = (
 )
 
 
-async def audit_queries(node: SimNode, chance: random.Random) -> list[str]:
+async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
     """One line for each wrong answer. Nothing is judged on a node whose rows are damaged, or change meanwhile."""
     before = node.inside()
     if before is None or not before.is_whole or any(row.register is None for row in before.rows):
         return []
-    queries = QueryAudit(before.store, sorted(before.rows), chance)
+    queries = QueryAudit(before.store, sorted(before.rows), rng)
 
     async def ask_all() -> list[Answered]:
         fresh = await queries.fresh_deletions()
@@ -76,12 +76,12 @@ async def audit_queries(node: SimNode, chance: random.Random) -> list[str]:
 class QueryAudit:
     """Asks a store that has these rows, in the order of their paths. `fresh` is the result of `fresh_deletions`."""
 
-    def __init__(self, store: Store, rows: Sequence[Row], chance: random.Random) -> None:
+    def __init__(self, store: Store, rows: Sequence[Row], rng: random.Random) -> None:
         self._store = store
-        self._chance = chance
+        self._rng = rng
         self._rows = {row.path: row.register for row in rows if row.register is not None}
         self._slots = {row.path: row.slot for row in rows}
-        self._limit = chance.randint(1, 2) + len(rows) // PAGES
+        self._limit = rng.randint(1, 2) + len(rows) // PAGES
         self._deleted = {path: each.accepted for path, each in self._rows.items() if _is_deleted(each)}
 
     async def fresh_deletions(self) -> dict[str, Ballot]:
@@ -103,10 +103,10 @@ class QueryAudit:
 
     async def scans(self, fresh: Mapping[str, Ballot], ignored: Collection[str] = ()) -> AsyncIterator[Answered]:
         """Each kind of scan, in a random order. Nothing is judged of the `ignored` paths."""
-        path = self._chance.choice([*self._rows, ABSENT])
-        prefix = path[: self._chance.choice((0, 0, path.find("/") + 1, len(path) - 1, len(path)))]
+        path = self._rng.choice([*self._rows, ABSENT])
+        prefix = path[: self._rng.choice((0, 0, path.find("/") + 1, len(path) - 1, len(path)))]
         rows = {path: each for path, each in self._rows.items() if path.startswith(prefix) and path not in ignored}
-        for scan in self._chance.sample(SCANS, len(SCANS)):
+        for scan in self._rng.sample(SCANS, len(SCANS)):
             pages = await self._scan(prefix, scan)
             query = f"{scan} of {prefix!r}"
             yield (
@@ -155,10 +155,10 @@ class QueryAudit:
             yield f"the heads of some groups of slot {slot}", await store.heads(slot, digits), in_groups
 
     def _some_paths(self) -> list[str]:
-        return [ABSENT, *self._chance.sample(sorted(self._rows), min(len(self._rows), 2 * self._limit))]
+        return [ABSENT, *self._rng.sample(sorted(self._rows), min(len(self._rows), 2 * self._limit))]
 
     def _some_slots(self) -> set[int]:
-        return {slot for slot in sorted(set(self._slots.values())) if self._chance.random() < 0.7}
+        return {slot for slot in sorted(set(self._slots.values())) if self._rng.random() < 0.7}
 
     async def _lacking(self) -> AsyncIterator[Answered]:
         store, rows, paths = self._store, self._rows, self._some_paths()
@@ -193,8 +193,8 @@ class QueryAudit:
         yield f"the ballots of slots {slots}", await self._pages(accepted, None), ballots
         yield "its tombstones", await self._pages(tombstones, ""), [path for path in rows if rows[path].is_tombstone]
         yield "a scrub", sorted(set(await self._pages(checked, ""))), list(rows)
-        naming = [path for path, each in rows.items() if each.head and any(one.parts for one in each.head.versions)]
-        yield "which heads name parts", await self._pages(with_parts, ""), naming
+        pinning = [path for path, each in rows.items() if each.head and any(one.parts for one in each.head.versions)]
+        yield "which heads name parts", await self._pages(with_parts, ""), pinning
 
     async def _archive_queues(self) -> AsyncIterator[Answered]:
         store, rows = self._store, self._rows.items()
@@ -210,10 +210,10 @@ class QueryAudit:
         ]
         waiting.sort(key=lambda each: each.since_ms)
         yield "what waits for the archive", await self._pages(unshipped, NOTHING_AFTER), waiting
-        unsettled = [(path, each.archived) for path, each in rows if each.archived and not each.is_settled]
-        yield "what is not settled", await self._short_pages(store.unsettled), unsettled
-        refused = [(path, each.set_aside) for path, each in rows if each.set_aside]
-        yield "what is set aside", await self._short_pages(store.set_aside), refused
+        unfinalized = [(path, each.archived) for path, each in rows if each.archived and not each.is_finalized]
+        yield "what is not finalized", await self._short_pages(store.unfinalized), unfinalized
+        refused = [(path, each.quarantined) for path, each in rows if each.quarantined]
+        yield "what is set aside", await self._short_pages(store.quarantined), refused
 
     async def _short_pages(self, ask: Callable[[str, int], Awaitable[ByPath[Item]]]) -> ByPath[Item]:
         """For queries that end with a page that is not full."""

@@ -1,6 +1,6 @@
 """What a simulated cluster must achieve by itself once faults and clients are gone: it comes to rest.
 
-Each check lists what is not done yet. A line is a problem only if it is there at every look for PATIENCE_S, so work in
+Each check lists what is not done yet. A line is a problem only if it is there at every look for TIMEOUT_S, so work in
 progress is never accused, and a run ends as soon as its nodes are done.
 """
 
@@ -18,7 +18,7 @@ from tracegen.systems.amberio.sim.audit import digests_in, uploads_left
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.sim.node import SimNode
 
-PATIENCE_S: Final = 45.0
+TIMEOUT_S: Final = 45.0
 """Longer than any request between nodes may take, and than the longest back-off."""
 FIRST_PAUSE_S: Final = 0.05
 PAUSE_S_MAX: Final = 1.0
@@ -43,26 +43,26 @@ class Rest:
         self._archive = archive
         self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S and shape.engine != "memory"
         self._heals = shape.heal_every_s > 0
-        self._settles = archive.is_there and archive.request_life_s <= SOON_S
+        self._settles = archive.is_there and archive.request_lifetime_s <= SOON_S
         self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._settles == archive.is_there
 
     async def repaired(self) -> list[str]:
         """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
         return await self._lasting(
-            self._damage, self._stripes, *([_rotten_rows, self._unshipped] if self._heals else [])
+            self._damage, self._stripes, *([_corrupt_rows, self._unshipped] if self._heals else [])
         )
 
     async def reached(self) -> list[str]:
         """Everything that keeps the cluster from being at rest."""
         return await self._lasting(
-            self._damage, self._stripes, _rotten_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
+            self._damage, self._stripes, _corrupt_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
         )
 
     async def _lasting(self, *checks: Callable[[Nodes], Iterator[str]]) -> list[str]:
         nodes = self._running()
         left = {check: list(check(nodes)) for check in checks}
         waited_s, pause_s = 0.0, FIRST_PAUSE_S
-        while any(left.values()) and waited_s < PATIENCE_S:
+        while any(left.values()) and waited_s < TIMEOUT_S:
             if waited_s < COLLECT_AFTER_S <= waited_s + pause_s:
                 gc.collect()
             await asyncio.sleep(pause_s)
@@ -71,7 +71,7 @@ class Rest:
             for check, lines in left.items():
                 still = set(check(nodes)) if lines else set()
                 left[check] = [line for line in lines if line in still]
-        return [f"after {PATIENCE_S:g} s of rest, {line}" for lines in left.values() for line in lines[:LINES_MAX]]
+        return [f"after {TIMEOUT_S:g} s of rest, {line}" for lines in left.values() for line in lines[:LINES_MAX]]
 
     def _running(self) -> Nodes:
         return [(node, inside) for node in self._nodes if (inside := node.inside()) is not None]
@@ -136,7 +136,7 @@ class Rest:
                 yield f"{node.name} still has the part {digest[:12]}, which nothing names"
 
     def _archiving(self, nodes: Nodes) -> Iterator[str]:
-        """What is archived gets settled, and is evicted while the disks hold too much."""
+        """What is archived gets finalized, and is evicted while the disks hold too much."""
         if not self._settles or not self._heals:
             return
         uploading = {
@@ -148,8 +148,8 @@ class Rest:
         }
         for node, inside in nodes:
             for path, _, register in inside.rows:
-                if register is not None and 0 < register.archived == register.generation and not register.is_settled:
-                    yield f"{node.name} has not settled {path} in the archive"
+                if register is not None and 0 < register.archived == register.generation and not register.is_finalized:
+                    yield f"{node.name} has not finalized {path} in the archive"
             parts = node.parts()
             if 0 < self._archive.evict_above_bytes < sum(map(len, parts.values())):
                 for part, uses in inside.uses().items():
@@ -167,8 +167,8 @@ class Rest:
                     yield f"the background task '{task.name}' of {node.name} hangs or fails since its pass {task.looks}"
 
 
-def _rotten_rows(nodes: Nodes) -> Iterator[str]:
-    """A row that the scrubber or a read has found rotten is recovered. Without healing, nobody reads system paths."""
+def _corrupt_rows(nodes: Nodes) -> Iterator[str]:
+    """A row that the scrubber or a read has found corrupt is recovered. Without healing, nobody reads system paths."""
     for node, inside in nodes:
         for row in inside.rows:
             if row.register is None and not row.path.startswith(SYSTEM_START):

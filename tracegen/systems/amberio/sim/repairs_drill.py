@@ -38,7 +38,7 @@ class RepairsDrill(Drill):
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
-        await self.ask("DELETE" if number % 4 == 3 else "PUT", f"/{BUCKET}/{self.chance.randrange(40)}", str(number))
+        await self.ask("DELETE" if number % 4 == 3 else "PUT", f"/{BUCKET}/{self.rng.randrange(40)}", str(number))
 
     async def outstanding(self) -> list[str]:
         """Repair each node from each other, slot by slot."""

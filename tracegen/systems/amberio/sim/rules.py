@@ -46,12 +46,12 @@ LATE_S_MAX: Final = 4.0
 T = TypeVar("T")
 
 
-class SimCourier:
-    """See `Courier`. Some deliveries are lost, and some arrive long after their sender has given up."""
+class SimDeliveryClient:
+    """See `DeliveryClient`. Some deliveries are lost, and some arrive long after their sender has given up."""
 
     def __init__(self, drill: Drill, seed: str) -> None:
         self._drill = drill
-        self._chance = random.Random(f"{seed}/courier")
+        self._rng = random.Random(f"{seed}/courier")
         self._under_way: list[asyncio.Task[object]] = []
 
     async def notify(self, target: Target, message: bytes) -> None:
@@ -72,9 +72,9 @@ class SimCourier:
 
     async def _carry(self, arrive: Callable[[], Awaitable[T]]) -> T:
         """What is under way belongs to no node, so it outlives its sender."""
-        if self._chance.random() < LOST_SHARE or self._drill.wrong:  # a loop of replicas would never come to rest
+        if self._rng.random() < LOST_SHARE or self._drill.wrong:  # a loop of replicas would never come to rest
             raise TargetUnavailable("lost")
-        late_s = self._chance.uniform(0, LATE_S_MAX) if self._chance.random() < LATE_SHARE else 0.0
+        late_s = self._rng.uniform(0, LATE_S_MAX) if self._rng.random() < LATE_SHARE else 0.0
 
         async def travel() -> T:
             await asyncio.sleep(late_s)

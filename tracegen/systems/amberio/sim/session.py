@@ -11,24 +11,24 @@ from typing import Final
 from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.report import RunReport
-from tracegen.runner.run import carry_out
+from tracegen.runner.run import execute
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.small_limits import limits_of
 
 NAME: Final = "sim"
-PATIENCE_S: Final = 300.0
+TIMEOUT_S: Final = 300.0
 """The virtual seconds that a run may take beyond its load; a task that still waits then will wait for ever."""
 
 
 def simulate(
     scenario: Scenario,
     seed: int,
-    places: RunPlaces,
+    run_paths: RunPaths,
     *,
     mutants: Sequence[str] = (),
     notify: Callable[[str], None] = lambda _: None,
@@ -41,18 +41,18 @@ def simulate(
     applies them.
     """
     if tuple(mutants) != mutants_here():
-        report: RunReport = call_with(mutants, _simulate_there, scenario, seed, places, tuple(mutants), must_live)
+        report: RunReport = call_with(mutants, _simulate_there, scenario, seed, run_paths, tuple(mutants), must_live)
         return report
-    loop = SimLoop(scenario.duration_s + PATIENCE_S)
-    cluster = SimCluster(scenario.cluster, places, loop, str(seed), archive=scenario.archive)
+    loop = SimLoop(scenario.duration_s + TIMEOUT_S)
+    cluster = SimCluster(scenario.cluster, run_paths, loop, str(seed), archive=scenario.archive)
 
     async def carry() -> RunReport:
         clock = RunClock(loop.time, EPOCH_MS)
-        return await carry_out(
+        return await execute(
             scenario,
             seed,
             cluster,
-            places,
+            run_paths,
             backend=NAME,
             mutants=mutants,
             notify=notify,
@@ -73,9 +73,9 @@ def simulate(
 
 
 def _simulate_there(
-    scenario: Scenario, seed: int, places: RunPlaces, mutants: tuple[str, ...], must_live: bool
+    scenario: Scenario, seed: int, run_paths: RunPaths, mutants: tuple[str, ...], must_live: bool
 ) -> RunReport:
     try:
-        return simulate(scenario, seed, places, mutants=mutants, must_live=must_live)
+        return simulate(scenario, seed, run_paths, mutants=mutants, must_live=must_live)
     finally:
         gc.collect()

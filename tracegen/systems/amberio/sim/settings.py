@@ -111,7 +111,7 @@ def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
     return limits
 
 
-def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_life_s: float) -> ArchiveLimits:
+def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_lifetime_s: float) -> ArchiveLimits:
     """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
 
     Where requests live as long as in production, nodes also wait as long for an answer.
@@ -120,7 +120,7 @@ def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_life_s
     part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))
     limits = ArchiveLimits(
         part_bytes=part_bytes,
-        attempt_s=usual.attempt_s if request_life_s >= usual.attempt_s else attempt_s,
+        attempt_s=usual.attempt_s if request_lifetime_s >= usual.attempt_s else attempt_s,
         backoff_max_s=1.0,
         pause_s=0.2,
         pause_max_s=2.0,

@@ -34,22 +34,22 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.services.jobs.dispatcher": {"AT_ONCE": _AT_ONCE, "CHANGES_MAX": _PAGE},
     "impl.services.jobs.lifecycle": {"AT_ONCE": _AT_ONCE, "PAGE": _PAGE},
     "impl.api.s3.object.multipart": {"_PAGE": _PAGE},
-    "impl.api.s3.object.upload_registers": {"_PAGE": _PAGE, "DELETES_AT_ONCE_MAX": _AT_ONCE},
+    "impl.api.s3.object.upload_registers": {"_PAGE": _PAGE, "DELETE_CONCURRENCY": _AT_ONCE},
     "impl.api.walking": {"PAGE": _PAGE},
     "impl.cluster.channel": {"PENDING_MAX": (32,)},
-    "impl.cluster.serving": {"PARTS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.cluster.serving": {"PART_CONCURRENCY": _AT_ONCE},
     "impl.cluster.wire": {"PIECE_BYTES": _PIECE, "RECORD_BYTES": (500,)},
-    "impl.node.cache.write_back": {"PAGE_MAX": _PAGE, "WAITS_MAX": (8,), "SETTLING_MAX": (8,)},
+    "impl.node.cache.write_back": {"PAGE_MAX": _PAGE, "WAITS_MAX": (8,), "FINALIZING_MAX": (8,)},
     "impl.node.cache.evictor": {
         "PAGE": _PAGE,
-        "SLOTS_AT_ONCE": _SLOTS,
+        "SLOT_CONCURRENCY": _SLOTS,
         "FILES_MAX": _PAGE,
-        "PARTS_AT_ONCE": _AT_ONCE,
+        "PART_CONCURRENCY": _AT_ONCE,
         "UNCONFIRMED_MAX": (8,),
     },
     "impl.node.cache.importer": {"AT_ONCE": _AT_ONCE},
     "impl.node.cache.refusals": {"PAGE": _PAGE},
-    "impl.node.startup.rejoiner": {"PATHS_MAX": _PAGE, "REJOINS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.node.startup.rejoiner": {"PATHS_MAX": _PAGE, "REJOIN_CONCURRENCY": _AT_ONCE},
     "impl.node.limits": {
         "PATH_WAITERS_MAX": _AT_ONCE,
         "LEASES_MAX": _AT_ONCE,
@@ -61,36 +61,36 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.membership.driver": {"ABSENT_S": (0,)},
     "impl.node.membership.inventory": {"PAGE": _PAGE, "HEADS_BYTES_MAX": (400,)},
     "impl.node.membership.mover": {"PAGE": _PAGE},
-    "impl.node.membership.transfer": {"PATHS_AT_ONCE_MAX": _AT_ONCE, "SLOTS_AT_ONCE": (7,)},
+    "impl.node.membership.transfer": {"PATH_CONCURRENCY": _AT_ONCE, "SLOT_CONCURRENCY": (7,)},
     "impl.node.replica.deletions": {"PAGE": _PAGE, "WAITING_MAX": _AT_ONCE},
     "impl.node.replica.grants": {"GRANTED_PATHS_MAX": _AT_ONCE},
     "impl.node.coordinator.read_leases": {"HELD_MAX": _AT_ONCE},
     "impl.node.replica.replica": {"ACCEPTING_MAX": (4,)},
     "impl.node.coordinator.cutting": {"CUT_BYTES_MIN": _PIECE},
     "impl.node.coordinator.lent_part": {"PIECE_BYTES": _PIECE},
-    "impl.node.coordinator.lister": {"READS_AT_ONCE_MAX": _AT_ONCE, "SCAN_LIMIT_MAX": _PAGE},
+    "impl.node.coordinator.lister": {"READ_CONCURRENCY": _AT_ONCE, "SCAN_LIMIT_MAX": _PAGE},
     "impl.node.coordinator.read_repair": {"NOTICES_MAX": _AT_ONCE, "HEALING_MAX": _AT_ONCE},
-    "impl.node.erasure.collector": {"SLOTS_AT_ONCE": _SLOTS, "ASKS_MAX": (8,), "MARKS_MAX": (40,)},
-    "impl.node.erasure.converter": {"PAGE": _PAGE, "PARTS_AT_ONCE": _AT_ONCE},
+    "impl.node.erasure.collector": {"SLOT_CONCURRENCY": _SLOTS, "ASKS_MAX": (8,), "MARKS_MAX": (40,)},
+    "impl.node.erasure.converter": {"PAGE": _PAGE, "PART_CONCURRENCY": _AT_ONCE},
     "impl.node.erasure.holder": {"STATS_MAX": (0, 1)},
     "impl.node.erasure.names": {"PAGE": _PAGE},
-    "impl.node.erasure.repairer": {"SLOTS_AT_ONCE": _PAGE, "REPAIRS_AT_ONCE": _AT_ONCE, "HINTS_MAX": _AT_ONCE},
+    "impl.node.erasure.repairer": {"SLOT_CONCURRENCY": _PAGE, "REPAIR_CONCURRENCY": _AT_ONCE, "HINTS_MAX": _AT_ONCE},
     "impl.node.maintenance.garbage_collector": {
         "PAGE": _PAGE,
         "UPLOADS_PAGE": _PAGE,
         "FILES_MAX": (8,),
-        "SLOTS_AT_ONCE": _SLOTS,
+        "SLOT_CONCURRENCY": _SLOTS,
         "MISSING_MAX": _PAGE,
     },
-    "impl.node.maintenance.healer": {"PATHS_MAX": _PAGE, "HEALS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.node.maintenance.healer": {"PATHS_MAX": _PAGE, "HEAL_CONCURRENCY": _AT_ONCE},
     "impl.node.maintenance.recoverer": {"AT_ONCE_MAX": _AT_ONCE, "BATCH": _PAGE},
-    "impl.node.maintenance.scrubber": {"ROWS_PAGE": _PAGE, "SLOTS_AT_ONCE": _SLOTS, "REMEMBER_S": (1,)},
-    "impl.node.maintenance.tombstone_collector": {"PAGE": _PAGE, "COLLECTS_AT_ONCE_MAX": _AT_ONCE, "WATCHED_MAX": (8,)},
+    "impl.node.maintenance.scrubber": {"ROWS_PAGE": _PAGE, "SLOT_CONCURRENCY": _SLOTS, "REMEMBER_S": (1,)},
+    "impl.node.maintenance.tombstone_collector": {"PAGE": _PAGE, "COLLECT_CONCURRENCY": _AT_ONCE, "WATCHED_MAX": (8,)},
     "impl.storage.blocks": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
     "impl.storage.sqlite.entries": {"HEAD_BYTES_MAX": (400,)},
     "impl.storage.files": {"PENDING_MAX": (1, 8)},
-    "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOINS_AT_ONCE_MAX, or a node refuses its own recovery
+    "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOIN_CONCURRENCY, or a node refuses its own recovery
     "impl.storage.sqlite.rows": {"LONG_HEAD_BYTES": (200,)},
     "impl.storage.listing": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},
     "impl.storage.uses": {"RECENT_MAX": _PAGE, "UNUSED_MAX": (8,)},
@@ -109,9 +109,9 @@ def draw_small(seed: int) -> dict[tuple[str, str], int]:
     drawn = {}
     for module, limits in SMALL.items():
         for name, values in limits.items():
-            chance = random.Random(f"{seed}/{module}.{name}")
-            if chance.random() < SMALL_SHARE:
-                drawn[module, name] = chance.choice(values)
+            rng = random.Random(f"{seed}/{module}.{name}")
+            if rng.random() < SMALL_SHARE:
+                drawn[module, name] = rng.choice(values)
     return drawn
 
 

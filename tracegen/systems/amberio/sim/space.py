@@ -26,7 +26,7 @@ class SimSpace:
         return TOTAL_BYTES
 
     def free_bytes(self) -> int:
-        return UNLIMITED_BYTES if self._disk.room_bytes is None else self._disk.room_bytes
+        return UNLIMITED_BYTES if self._disk.free_bytes is None else self._disk.free_bytes
 
     def grow(self, size_bytes: int) -> bool:
         if size_bytes - self._reserved_bytes > self.free_bytes():
@@ -38,6 +38,6 @@ class SimSpace:
         self._resize(min(size_bytes, self._reserved_bytes))
 
     def _resize(self, size_bytes: int) -> None:
-        if self._disk.room_bytes is not None:
-            self._disk.room_bytes -= size_bytes - self._reserved_bytes
+        if self._disk.free_bytes is not None:
+            self._disk.free_bytes -= size_bytes - self._reserved_bytes
         self._reserved_bytes, self._most_bytes = size_bytes, max(size_bytes, self._most_bytes)

@@ -64,6 +64,6 @@ class Transfer:
 AT_ONCE: Final = Transfer()
 
 
-def draw_transfer(chance: random.Random | None) -> Transfer:
-    """How a client handles the bodies of one request; at once if there is no `chance`."""
-    return AT_ONCE if chance is None else Transfer(chance.choice(PAUSES_S), chance.random() < HANGS_UP_SHARE)
+def draw_transfer(rng: random.Random | None) -> Transfer:
+    """How a client handles the bodies of one request; at once if there is no `rng`."""
+    return AT_ONCE if rng is None else Transfer(rng.choice(PAUSES_S), rng.random() < HANGS_UP_SHARE)

@@ -18,7 +18,7 @@ import msgspec
 from checker.history.blocks import OF_VOLUMES, Request, judge
 from impl.api.block.service import VolumeService
 from impl.config.volumes import VolumeSettings
-from impl.errors import AmberioError, BadBytes
+from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.log.objects import Layout
 from impl.services.volumes.log.trace import Trace
@@ -26,16 +26,16 @@ from tracegen.backends.sim.loop import Owner, SimLoop, Stuck, no_collection
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import ARCHIVE_NEMESES
 from tracegen.core.history import RunClock
-from tracegen.core.nemesis import Scene
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.nemesis import FaultContext
+from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.schedule import PlannedFault, plan
-from tracegen.faults.inject import NEMESES, carry_out
+from tracegen.faults.inject import NEMESES, execute
 from tracegen.search.swarm.draw import draw
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.node import SimNode
-from tracegen.systems.amberio.sim.session import PATIENCE_S
+from tracegen.systems.amberio.sim.session import TIMEOUT_S
 from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
 
 MANIFEST: Final = "spec/volume/manifest.toml"
@@ -58,18 +58,18 @@ class Outcome(msgspec.Struct, frozen=True):
     faults: list[str]
 
 
-def simulate_volume(seed: int, places: RunPlaces) -> Outcome:
+def simulate_volume(seed: int, run_paths: RunPaths) -> Outcome:
     """Carry out a run, write its directory, and judge its history. The same seed gives the same run."""
     scenario = draw(seed)
-    loop = SimLoop(scenario.duration_s + PATIENCE_S)
-    places.make()
+    loop = SimLoop(scenario.duration_s + TIMEOUT_S)
+    run_paths.make()
     needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
     shape = dataclasses.replace(scenario.cluster, limits="usual")
-    cluster = SimCluster(shape, places, loop, str(seed), trace=needs_traces)
+    cluster = SimCluster(shape, run_paths, loop, str(seed), trace=needs_traces)
     run = _Run(scenario, cluster)
     with no_collection():
         try:
-            loop.run_until_complete(run.carry_out())
+            loop.run_until_complete(run.execute())
         except (Stuck, HarnessError) as error:
             run.problems.append(str(error))
         finally:
@@ -77,9 +77,9 @@ def simulate_volume(seed: int, places: RunPlaces) -> Outcome:
             cluster.close()
             loop.let_go()
     history = run.load.history
-    run.load.save(places.history)
-    (places.root / "volumes.ndjson").write_bytes(events)
-    places.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
+    run.load.save(run_paths.history)
+    (run_paths.root / "volumes.ndjson").write_bytes(events)
+    run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
     found = [f"{fault.key}: {fault.text}" for fault in judge(history, OF_VOLUMES)] + problems
     return Outcome(seed, found, sum(each.return_us is not None for each in history), events.count(b'"Claim"'), run.bit)
 
@@ -107,7 +107,7 @@ class _Device:
         try:
             return await self._execute(request, content)
         except AmberioError as error:
-            if isinstance(error, BadBytes):
+            if isinstance(error, ChecksumMismatch):
                 self._problems.append(f"{request}: {error}")
             raise DeviceError(str(error)) from None
 
@@ -120,18 +120,16 @@ class _Run:
         self.bit: list[str] = []
         self._scenario = scenario
         self._cluster = cluster
-        self._chance = chance = random.Random(f"{scenario.seed}/volumes")
-        self._settings = VolumeSettings(
-            cache_bytes=chance.choice((0, 10**5, 10**7)), patience_s=chance.choice((0.2, 5))
-        )
+        self._rng = rng = random.Random(f"{scenario.seed}/volumes")
+        self._settings = VolumeSettings(cache_bytes=rng.choice((0, 10**5, 10**7)), timeout_s=rng.choice((0.2, 5)))
         self._services: dict[Owner | None, VolumeService] = {}
         self._sessions = itertools.count(1)
         self._kept: dict[str, bytes] = {}
         self._is_over = False
 
-    async def carry_out(self) -> None:
+    async def execute(self) -> None:
         """The whole run."""
-        cluster, pick = self._cluster, self._chance.choice
+        cluster, pick = self._cluster, self._rng.choice
         await cluster.start()
         layout = Layout(
             pick((3, 8, 32)), pick((0, 9000, 10**5)), pick((20_480, 10**6)), pick((7, 20)) * BLOCK_BYTES, 3, 1
@@ -156,14 +154,14 @@ class _Run:
     async def _strike(self, fault: PlannedFault) -> None:
         await asyncio.sleep(fault.start_s)
         until_s = self._cluster.loop.time() + fault.spec.for_s
-        scene = Scene(self._cluster, fault.spec, fault.nodes, fault.links, until_s, fault.seed)
-        seen, problem = await carry_out(NEMESES[fault.spec.nemesis](), scene)
+        context = FaultContext(self._cluster, fault.spec, fault.nodes, fault.links, until_s, fault.seed)
+        seen, problem = await execute(NEMESES[fault.spec.nemesis](), context)
         self.bit += [fault.spec.nemesis] if seen.bit else []
         self.problems += [f"{fault.name} could not be healed: {problem}"] if problem else []
 
     async def _repeat(self, work: Work, rest_s: float) -> None:
         while not self._is_over:
-            await asyncio.sleep(self._chance.uniform(0, rest_s))
+            await asyncio.sleep(self._rng.uniform(0, rest_s))
             await self._at_any_node(work)
 
     async def _insist(self, work: Work) -> None:
@@ -176,7 +174,7 @@ class _Run:
 
     async def _at_any_node(self, work: Work) -> str:
         """Returns why the work failed, or ""."""
-        node = self._cluster.sim_node(self._chance.choice(self._cluster.nodes))
+        node = self._cluster.sim_node(self._rng.choice(self._cluster.nodes))
 
         async def attempt() -> str:
             try:
@@ -193,7 +191,7 @@ class _Run:
             raise DeviceError(f"{node.name} is stopping")
         if node.owner not in self._services:
             trace = Trace(self.events.append, node.name)
-            service = VolumeService(inside.running.node, self._settings, node.clock, SimRandom(self._chance), trace)
+            service = VolumeService(inside.running.node, self._settings, node.clock, SimRandom(self._rng), trace)
             self._services[node.owner] = service
             for task in service.tasks:
                 task.start()
@@ -208,23 +206,23 @@ class _Run:
 
             async def client() -> None:
                 while True:
-                    if not await self.load.perform(device, self.load.draw(self._chance, session, device.abilities)):
+                    if not await self.load.perform(device, self.load.draw(self._rng, session, device.abilities)):
                         return
-                    await asyncio.sleep(THINK_S * self._chance.random() ** 3)
+                    await asyncio.sleep(THINK_S * self._rng.random() ** 3)
 
             async def compact() -> None:
-                await asyncio.sleep(self._chance.random())
+                await asyncio.sleep(self._rng.random())
                 with contextlib.suppress(AmberioError):
                     await gateway.compact(disk.volume, disk.writer)
 
             await self.load.perform(device, self.load.everything(session))
-            if self._chance.random() < 0.3:
+            if self._rng.random() < 0.3:
                 await self.load.perform(device, self.load.everything(session, "write"))
             await asyncio.gather(client(), client(), compact())
 
     async def _view(self, service: VolumeService) -> None:
         """Read the volume beside its writer: directly, in a new snapshot, or in a clone that outlives its snapshot."""
-        session, how = next(self._sessions), self._chance.choice(("live", "snapshot", "clone"))
+        session, how = next(self._sessions), self._rng.choice(("live", "snapshot", "clone"))
 
         async def read(request: Request, content: bytes) -> bytes:
             if how == "live":

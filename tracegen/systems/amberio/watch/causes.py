@@ -26,31 +26,31 @@ _PAIRS: Final[dict[tuple[type, type], tuple[tuple[str, ...], tuple[str, ...]]]] 
     (events.Acknowledge, events.Accept): (("ballot", "generation"),) * 2,
     (events.Acknowledge, events.Claim): (("ballot", "generation"),) * 2,
     (events.Collect, events.Report): (("read",), ("read",)),
-    (events.Meet, events.Lose): (("of",), ("node",)),
-    (events.Gather, events.Meet): (("node",), ("of",)),
-    (events.Tell, events.Gather): (("read",), ("read",)),
-    (events.Back, events.Tell): (("read",), ("read",)),
+    (events.FenceDisk, events.Lose): (("of",), ("node",)),
+    (events.Gather, events.FenceDisk): (("node",), ("of",)),
+    (events.Notify, events.Gather): (("read",), ("read",)),
+    (events.Back, events.Notify): (("read",), ("read",)),
     (events.Rejoin, events.Promise): (("ballot",), ("ballot",)),
     (events.Read, events.Report): (("read", "accepted", "generation"), ("read", "was_accepted", "was_generation")),
-    (events.Look, events.Read): (("accepted", "generation"),) * 2,
-    (events.Look, events.Acknowledge): (("accepted", "generation"), ("ballot", "generation")),
-    (events.Look, events.Ship): (("found_generation",), ("generation",)),
-    (events.Ship, events.Look): (
+    (events.Probe, events.Read): (("accepted", "generation"),) * 2,
+    (events.Probe, events.Acknowledge): (("accepted", "generation"), ("ballot", "generation")),
+    (events.Probe, events.Ship): (("found_generation",), ("generation",)),
+    (events.Ship, events.Probe): (
         ("generation", "deleted", "found_present", "found_generation", "condition_etag"),
         ("generation", "deleted", "found_present", "found_generation", "found_etag"),
     ),
     (events.Shipped, events.Ship): (("generation",),) * 2,
     (events.Confirm, events.Shipped): (("generation",),) * 2,
-    (events.Confirm, events.Look): ((), ()),
-    (events.Confirm, events.Confirm): (("generation", "is_settled"),) * 2,
-    (events.Confirm, events.Settle): (("generation",),) * 2,
+    (events.Confirm, events.Probe): ((), ()),
+    (events.Confirm, events.Confirm): (("generation", "is_finalized"),) * 2,
+    (events.Confirm, events.Finalize): (("generation",),) * 2,
     (events.Confirm, events.Promise): ((), ()),
     (events.Confirm, events.Report): ((), ()),
-    (events.Settle, events.Look): ((), ()),
-    (events.Doubt, events.Look): ((), ()),
-    (events.Answer, events.Acknowledge): (("generation",),) * 2,
-    (events.Answer, events.Shipped): ((), ()),
-    (events.Answer, events.Look): ((), ()),
+    (events.Finalize, events.Probe): ((), ()),
+    (events.Invalidate, events.Probe): ((), ()),
+    (events.Respond, events.Acknowledge): (("generation",),) * 2,
+    (events.Respond, events.Shipped): ((), ()),
+    (events.Respond, events.Probe): ((), ()),
 }
 """The kinds of events that may cause each kind, and the fields that must be equal in both."""
 
@@ -68,29 +68,29 @@ _GETTERS: Final = {
 }
 _ONE_CAUSE: Final = frozenset(
     (
-        *(events.Promise, events.Accept, events.Adopt, events.Refuse, events.Meet, events.Tell),
-        *(events.Ship, events.Shipped, events.Confirm, events.Settle, events.Doubt),
+        *(events.Promise, events.Accept, events.Adopt, events.Refuse, events.FenceDisk, events.Notify),
+        *(events.Ship, events.Shipped, events.Confirm, events.Finalize, events.Invalidate),
     )
 )
 _PARTS: Final[dict[type, tuple[tuple[frozenset[type], str], ...]]] = {
-    events.Look: (
+    events.Probe: (
         (frozenset((events.Read, events.Acknowledge)), ""),
         (frozenset((events.Ship,)), "found_generation"),
     ),
-    events.Answer: ((frozenset((events.Acknowledge,)), ""), (frozenset((events.Shipped, events.Look)), "")),
+    events.Respond: ((frozenset((events.Acknowledge,)), ""), (frozenset((events.Shipped, events.Probe)), "")),
 }
 """These events need one cause for each entry; if an entry names a field, only if that field is set."""
 
 _OF_ANY_NODE: Final = frozenset(
     (
-        (events.Look, events.Ship),
-        *((events.Confirm, later) for later in (events.Confirm, events.Settle, events.Promise, events.Report)),
+        (events.Probe, events.Ship),
+        *((events.Confirm, later) for later in (events.Confirm, events.Finalize, events.Promise, events.Report)),
     )
 )
 """Events about the archive are caused by events of the same node, with these exceptions."""
 
 _OF_THE_ARCHIVE: Final = frozenset(
-    (events.Look, events.Ship, events.Shipped, events.Confirm, events.Settle, events.Doubt, events.Answer)
+    (events.Probe, events.Ship, events.Shipped, events.Confirm, events.Finalize, events.Invalidate, events.Respond)
 )
 _CAUSE_EACH_COUNTED: Final = frozenset(
     (
@@ -144,8 +144,8 @@ class Causes:
         elif kind is events.Confirm:
             if event.by != _BY[type(causes[0])]:
                 return f"carries: it is not by {event.by}"
-            if type(causes[0]) is events.Settle and not event.is_settled:
-                return f"carries: {causes[0].id} is settled"
+            if type(causes[0]) is events.Finalize and not event.is_finalized:
+                return f"carries: {causes[0].id} is finalized"
         return ""
 
 
@@ -163,17 +163,17 @@ def _has_parts(event: Any, kind: type, causes: list[Any]) -> bool:
 
 _BY: Final[dict[type, str]] = {
     events.Shipped: "ship",
-    events.Look: "look",
-    events.Confirm: "told",
-    events.Settle: "told",
-    events.Promise: "told",
-    events.Report: "told",
+    events.Probe: "probe",
+    events.Confirm: "learned",
+    events.Finalize: "learned",
+    events.Promise: "learned",
+    events.Report: "learned",
 }
 
 _OPENED: Final = frozenset(
     (
         *(events.Promise, events.Claim, events.Accept, events.Adopt, events.Collect, events.Refuse, events.Report),
-        *(events.Look, events.Confirm, events.Settle, events.Doubt, events.Evict),
+        *(events.Probe, events.Confirm, events.Finalize, events.Invalidate, events.Evict),
     )
 )
 

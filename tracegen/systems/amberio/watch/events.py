@@ -105,7 +105,7 @@ class Restart(Event, tag=True, gc=False, kw_only=True):
     deleted: bool
     versions: tuple[int, ...]
     archived: int
-    settled: bool
+    finalized: bool
 
 
 class Prepare(Event, tag=True, gc=False, kw_only=True):
@@ -151,7 +151,7 @@ class Collect(Found, tag=True, gc=False, kw_only=True):
     read: str
     counted: tuple[str, ...]
     was_archived: int
-    was_settled: bool
+    was_finalized: bool
     is_tiered: bool
 
 
@@ -173,7 +173,7 @@ class Lose(OfAllPaths, tag=True, gc=False, kw_only=True):
     pass
 
 
-class Meet(OfAllPaths, tag=True, gc=False, kw_only=True):
+class FenceDisk(OfAllPaths, tag=True, gc=False, kw_only=True):
     of: str
 
 
@@ -182,7 +182,7 @@ class Gather(OfAllPaths, tag=True, gc=False, kw_only=True):
     counted: tuple[str, ...]
 
 
-class Tell(OfAllPaths, tag=True, gc=False, kw_only=True):
+class Notify(OfAllPaths, tag=True, gc=False, kw_only=True):
     read: str
 
 
@@ -302,7 +302,7 @@ class Recall(Event, tag=True, gc=False, kw_only=True):
     waited_ms: int
 
 
-class Look(Event, tag=True, gc=False, kw_only=True):
+class Probe(Event, tag=True, gc=False, kw_only=True):
     accepted: Ballot
     generation: int
     deleted: bool
@@ -320,7 +320,7 @@ class Ship(Event, tag=True, gc=False, kw_only=True):
     condition: str
     condition_etag: str | None
     waited_ms: int
-    request_life_ms: int
+    request_lifetime_ms: int
 
 
 class Shipped(Event, tag=True, gc=False, kw_only=True):
@@ -331,22 +331,22 @@ class Recorded(Event, gc=False, kw_only=True):
     """What a replica reports to have had on record about the archive."""
 
     was_archived: int
-    was_settled: bool
+    was_finalized: bool
 
 
 class Confirm(Recorded, tag=True, gc=False, kw_only=True):
     generation: int
     by: str
-    is_settled: bool
+    is_finalized: bool
 
 
-class Settle(Recorded, tag=True, gc=False, kw_only=True):
+class Finalize(Recorded, tag=True, gc=False, kw_only=True):
     generation: int
     waited_ms: int
-    request_life_ms: int
+    request_lifetime_ms: int
 
 
-class Doubt(Recorded, tag=True, gc=False, kw_only=True):
+class Invalidate(Recorded, tag=True, gc=False, kw_only=True):
     pass
 
 
@@ -356,7 +356,7 @@ class Evict(Recorded, tag=True, gc=False, kw_only=True):
     was_generation: int
 
 
-class Answer(Event, tag=True, gc=False, kw_only=True):
+class Respond(Event, tag=True, gc=False, kw_only=True):
     generation: int
 
 
@@ -371,9 +371,9 @@ AnyRegisterLine = (
     | Collect
     | Floor
     | Lose
-    | Meet
+    | FenceDisk
     | Gather
-    | Tell
+    | Notify
     | Back
     | Rejoin
     | Refuse
@@ -394,14 +394,14 @@ AnyLine = (
     | Receive
     | Copy
     | Drop
-    | Look
+    | Probe
     | Ship
     | Shipped
     | Confirm
-    | Settle
-    | Doubt
+    | Finalize
+    | Invalidate
     | Evict
-    | Answer
+    | Respond
 )
 _DECODER: Final[msgspec.json.Decoder[Any]] = msgspec.json.Decoder(reduce(or_, _OF_STRIPES, AnyLine))
 

@@ -12,7 +12,7 @@ from checker.resources import spec_file
 from checker.run_file import read_run_file
 from checker.trace import manifest
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio.watch import events, guards, register, stripes
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
@@ -54,10 +54,10 @@ class Findings:
         return min((finding.position for finding in self.found if finding.position), default=0)
 
 
-def look(places: RunPlaces, report: RunReport) -> Findings:
+def look(run_paths: RunPaths, report: RunReport) -> Findings:
     """Check a completed run."""
-    found, count, tuples = _in_traces(places)
-    faults = amberio.check(places.root, _answers(report.manifest), about=read_run_file(places.root))
+    found, count, tuples = _in_traces(run_paths)
+    faults = amberio.check(run_paths.root, _answers(report.manifest), about=read_run_file(run_paths.root))
     found += [Finding("history", fault.key, fault.rule, fault.text) for fault in faults]
     found += [Finding("run", "", "problem", problem) for problem in report.problems]
     return Findings(tuple(found), count, tuples)
@@ -68,9 +68,9 @@ def _answers(name: str) -> manifest.Answers | None:
     return manifest.read(spec_file(name)).answers
 
 
-def _in_traces(places: RunPlaces) -> tuple[list[Finding], int, frozenset[Reached]]:
+def _in_traces(run_paths: RunPaths) -> tuple[list[Finding], int, frozenset[Reached]]:
     try:
-        files = events.load(places.traces)
+        files = events.load(run_paths.traces)
         violations = register.judge(files)
     except HarnessError as error:
         # traces that cannot be read or ordered prove nothing, so they count against the run

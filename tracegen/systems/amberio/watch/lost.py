@@ -30,7 +30,7 @@ class Register(Protocol):
     met: dict[str, set[str]]
 
     def may_vote(self, node: str) -> bool: ...
-    def met_all(self, node: str) -> bool: ...
+    def fenced_by_all(self, node: str) -> bool: ...
     def tell(self, node: str, read: str) -> None: ...
 
 
@@ -51,9 +51,9 @@ class Lost:
     def actions(self) -> dict[type, Action]:
         return {
             events.Lose: self.lose,
-            events.Meet: self.meet,
+            events.FenceDisk: self.meet,
             events.Gather: self.gather,
-            events.Tell: self.tell,
+            events.Notify: self.tell,
             events.Rejoin: self.rejoin,
             events.Back: self.back,
         }
@@ -68,7 +68,7 @@ class Lost:
         self._tiering.forget_all(node)
         return ""
 
-    def meet(self, event: events.Meet) -> str:
+    def meet(self, event: events.FenceDisk) -> str:
         register = self._register
         if event.of not in register.met:
             return ""
@@ -82,8 +82,8 @@ class Lost:
         register = self._register
         if event.node not in register.met:
             return ""
-        if not register.met_all(event.node):
-            return "disk[n].behind /\\ MetAll(n)"
+        if not register.fenced_by_all(event.node):
+            return "disk[n].behind /\\ FencedByAll(n)"
         if set(event.counted) != register.met[event.node] and not self.has_epochs:
             return "Gather_counted(e) = disk[Gather_node(e)].met"
         if event.read in register.reads:
@@ -92,7 +92,7 @@ class Lost:
         register.epoch[event.node] += 1
         return ""
 
-    def tell(self, event: events.Tell) -> str:
+    def tell(self, event: events.Notify) -> str:
         if self._register.may_vote(event.node) and event.read in self._register.reads:
             self._register.tell(event.node, event.read)
         return ""
@@ -101,8 +101,8 @@ class Lost:
         register, node, ballot = self._register, event.node, event.ballot or _NONE
         if node not in register.replicas:
             return "r \\in group.replicas"
-        if node in register.met and not register.met_all(node):
-            return "disk[r].behind => MetAll(r)"
+        if node in register.met and not register.fenced_by_all(node):
+            return "disk[r].behind => FencedByAll(r)"
         if ballot != register.used.get(node, _NONE):
             return "b = used[r]"
         if not ballot > register.state.get(node, (_NONE, _NONE, NO_HEAD))[0]:
@@ -139,8 +139,8 @@ class Lost:
         register, node = self._register, event.node
         if node not in register.met:
             return ""
-        if not register.met_all(node):
-            return "disk[n].behind /\\ MetAll(n)"
+        if not register.fenced_by_all(node):
+            return "disk[n].behind /\\ FencedByAll(n)"
         if node in register.replicas:
             if event.read not in register.reads:
                 return "q \\in DOMAIN reads"

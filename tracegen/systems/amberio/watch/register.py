@@ -168,8 +168,8 @@ class Register:
             return "b > used[c]"
         if ballot in self.proposed:
             return "b \\notin DOMAIN proposed"
-        if event.node in self.met and not self.met_all(event.node):
-            return "disk[c].behind => MetAll(c)"
+        if event.node in self.met and not self.fenced_by_all(event.node):
+            return "disk[c].behind => FencedByAll(c)"
         self.used[event.node] = ballot
         return ""
 
@@ -424,7 +424,7 @@ class Register:
         """Is it a replica with its full state?"""
         return node in self.replicas and node not in self.met
 
-    def met_all(self, node: str) -> bool:
+    def fenced_by_all(self, node: str) -> bool:
         """Have all other nodes dropped what this node told them in its earlier life?"""
         return self.met[node] == self.nodes - {node}
 

@@ -13,7 +13,7 @@ Action = Callable[[Any], str]
 
 
 class Looked(NamedTuple):
-    """The result of a Look: the head that was read, the object found in the archive, and what was on record then."""
+    """The result of a Probe: the head that was read, the object found in the archive, and what was on record then."""
 
     generation: int
     deleted: bool
@@ -30,7 +30,7 @@ class Looked(NamedTuple):
         return self.generation if self.deleted else 0
 
 
-NO_LOOK = Looked(0, False, None, False, 0, None, 0)
+NO_PROBE = Looked(0, False, None, False, 0, None, 0)
 
 
 class Heads(Protocol):
@@ -52,7 +52,7 @@ class Tiering:
         self.shipping: dict[str, int] = {}
         self.knows: dict[str, int] = {}
         self.record: dict[str, tuple[int, bool]] = {}
-        """node -> (archived, settled)"""
+        """node -> (archived, finalized)"""
         self.sent: set[int] = set()
         self.recorded: set[tuple[int, bool]] = set()
 
@@ -65,24 +65,24 @@ class Tiering:
         return {
             events.Restart: self.restart,
             events.Collect: self.collect,
-            events.Look: self.look,
+            events.Probe: self.look,
             events.Ship: self.ship,
             events.Shipped: self.shipped,
             events.Confirm: self.confirm,
-            events.Settle: self.settle,
-            events.Doubt: self.doubt,
+            events.Finalize: self.finalize,
+            events.Invalidate: self.doubt,
             events.Evict: self.evict,
-            events.Answer: self.answer,
+            events.Respond: self.answer,
         }
 
     def restart(self, event: events.Restart) -> str:
         if wrong := self._register.restart(event):
             return wrong
-        archived, settled = self._record(event.node)
+        archived, finalized = self._record(event.node)
         if event.archived != archived:
             return f"Restart_archived(e) = archived[..]: {event.archived} is not {archived}"
-        if event.settled != settled:
-            return f"Restart_settled(e) = settled[..]: {event.settled} is not {settled}"
+        if event.finalized != finalized:
+            return f"Restart_finalized(e) = finalized[..]: {event.finalized} is not {finalized}"
         for known in (self.looked, self.shipping, self.knows):
             known.pop(event.node, None)
         return ""
@@ -91,7 +91,7 @@ class Tiering:
         is_vacant = not self._register.head_of(event.node)[5]
         if wrong := self._other_record(event) or self._register.collect(event):
             return wrong
-        archived, settled = self._record(event.node)
+        archived, finalized = self._record(event.node)
         if is_vacant:
             self.lose_record(event.node)
             return ""
@@ -99,8 +99,8 @@ class Tiering:
             return "archived[n] = 0 => (generation = 0 \\/ ~isTiered)"
         if archived and not archived >= event.was_generation:
             return "archived[n] > 0 => archived[n] >= generation"
-        if archived and not settled:
-            return "archived[n] > 0 => (generation = 0 \\/ settled[n])"
+        if archived and not finalized:
+            return "archived[n] > 0 => (generation = 0 \\/ finalized[n])"
         self.record[event.node] = (0, False)
         return ""
 
@@ -108,14 +108,14 @@ class Tiering:
         """The node has lost its record of the archive with the register (LoseRecord)."""
         self.record[node] = (0, False)
 
-    def look(self, event: events.Look) -> str:
+    def look(self, event: events.Probe) -> str:
         if event.accepted not in self._register.proposed:
-            return "Look_accepted(e) \\in DOMAIN proposed"
+            return "Probe_accepted(e) \\in DOMAIN proposed"
         generation, deleted, etag = self._register.proposed[event.accepted][0][:3]
         if event.generation != generation:
-            return f"Look_generation(e) = HeadLookedAt(..).generation: {event.generation} is not {generation}"
+            return f"Probe_generation(e) = HeadProbed(..).generation: {event.generation} is not {generation}"
         if event.deleted != deleted:
-            return f"Look_deleted(e) = HeadLookedAt(..).deleted: {event.deleted} is not {deleted}"
+            return f"Probe_deleted(e) = HeadProbed(..).deleted: {event.deleted} is not {deleted}"
         if not generation:
             return "head.generation > 0"
         if event.found_present != (event.found_etag is not None):
@@ -132,7 +132,7 @@ class Tiering:
         return ""
 
     def ship(self, event: events.Ship) -> str:
-        looked = self.looked.get(event.node, NO_LOOK)
+        looked = self.looked.get(event.node, NO_PROBE)
         shipped_head = event.generation, event.deleted, event.etag, event.found_present, event.found_generation
         if shipped_head != looked[:5]:
             return f"Ship_generation, _deleted, _etag, _found_present, _found_generation(e) = looked[..]: {looked[:5]}"
@@ -143,8 +143,8 @@ class Tiering:
         wanted = ("etag_is", looked.found_etag) if looked.found_present else ("absent", None)
         if (event.condition, event.condition_etag) != wanted:
             return "condition = Unchanged(looked[n].found)"
-        if 2 * event.waited_ms > event.request_life_ms:
-            return f"inTime: {event.waited_ms} of {event.request_life_ms} ms"
+        if 2 * event.waited_ms > event.request_lifetime_ms:
+            return f"inTime: {event.waited_ms} of {event.request_lifetime_ms} ms"
         self.shipping[event.node] = looked.generation
         if not looked.deleted:
             self.sent.add(looked.generation)
@@ -163,33 +163,33 @@ class Tiering:
     def confirm(self, event: events.Confirm) -> str:
         if wrong := self._other_record(event):
             return wrong
-        new, old = (event.generation, event.is_settled), self._record(event.node)
-        if event.by == "told":
+        new, old = (event.generation, event.is_finalized), self._record(event.node)
+        if event.by == "learned":
             if new not in self.recorded:
-                return 'by = "told" => [generation |-> generation, settled |-> isSettled] \\in recorded'
+                return 'by = "learned" => [generation |-> generation, finalized |-> isFinalized] \\in recorded'
         elif event.generation != self.knows.get(event.node, 0):
-            return 'by # "told" => generation = knows[n]'
-        elif event.is_settled != (event.generation == 1):
-            return 'by # "told" => isSettled = (generation = 1)'
+            return 'by # "learned" => generation = knows[n]'
+        elif event.is_finalized != (event.generation == 1):
+            return 'by # "learned" => isFinalized = (generation = 1)'
         if not new > old:
-            return "generation > archived[n] \\/ (generation = archived[n] /\\ isSettled /\\ ~settled[n])"
+            return "generation > archived[n] \\/ (generation = archived[n] /\\ isFinalized /\\ ~finalized[n])"
         self.record[event.node] = new
         self.recorded.add(new)
         return ""
 
-    def settle(self, event: events.Settle) -> str:
+    def finalize(self, event: events.Finalize) -> str:
         if wrong := self._other_record(event):
             return wrong
-        archived, settled = self._record(event.node)
-        looked = self.looked.get(event.node, NO_LOOK)
-        if event.waited_ms < event.request_life_ms:
-            return f"waited: {event.waited_ms} of {event.request_life_ms} ms"
+        archived, finalized = self._record(event.node)
+        looked = self.looked.get(event.node, NO_PROBE)
+        if event.waited_ms < event.request_lifetime_ms:
+            return f"waited: {event.waited_ms} of {event.request_lifetime_ms} ms"
         if not event.generation:
             return "generation > 0"
         if event.generation != archived:
             return "generation = archived[n]"
-        if settled:
-            return "~settled[n]"
+        if finalized:
+            return "~finalized[n]"
         if looked.shows != event.generation:
             return "Shows(looked[n]) = generation"
         if looked.record != event.generation:
@@ -198,12 +198,12 @@ class Tiering:
         self.recorded.add((archived, True))
         return ""
 
-    def doubt(self, event: events.Doubt) -> str:
+    def doubt(self, event: events.Invalidate) -> str:
         if wrong := self._other_record(event):
             return wrong
         looked = self.looked.get(event.node)
         if looked is None:
-            return "looked[n] # NoLook"
+            return "looked[n] # NoProbe"
         if not looked.shows < self._record(event.node)[0]:
             return "Shows(looked[n]) < archived[n]"
         self.record[event.node] = (0, False)
@@ -219,23 +219,23 @@ class Tiering:
             return "Evict_generation(e) = head[..].generation"
         if versions and versions[-1] != 0:
             return "Current(head[..]).id = NullVersion"
-        archived, settled = self._record(event.node)
+        archived, finalized = self._record(event.node)
         if not archived >= generation:
             return "archived[n] >= generation"
-        if not settled:
-            return "settled[n]"
+        if not finalized:
+            return "finalized[n]"
         return "~isUploading" if event.is_uploading else ""
 
-    def answer(self, event: events.Answer) -> str:
+    def answer(self, event: events.Respond) -> str:
         return "" if self.knows.get(event.node, 0) >= event.generation else "knows[n] >= generation"
 
     def _record(self, node: str) -> tuple[int, bool]:
         return self.record.get(node, (0, False))
 
     def _other_record(self, event: events.Recorded | events.Collect) -> str:
-        archived, settled = self._record(event.node)
+        archived, finalized = self._record(event.node)
         if event.was_archived != archived:
             return f"was_archived(e) = archived[..]: {event.was_archived} is not {archived}"
-        if event.was_settled != settled:
-            return f"was_settled(e) = settled[..]: {event.was_settled} is not {settled}"
+        if event.was_finalized != finalized:
+            return f"was_finalized(e) = finalized[..]: {event.was_finalized} is not {finalized}"
         return ""

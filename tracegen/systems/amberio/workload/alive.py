@@ -31,7 +31,7 @@ CLIENTS: Final = "final-alive-"
 """The clients' name prefix, which puts them among those of the final reads."""
 
 
-async def await_answers(under_way: Callable[[], list[str]]) -> list[str]:
+async def await_responses(under_way: Callable[[], list[str]]) -> list[str]:
     """One line for each request that a node still works on although all faults are healed. `under_way` lists them."""
     loop = asyncio.get_running_loop()
     end_s = loop.time() + ANSWERED_S

@@ -20,7 +20,7 @@ from tracegen.systems.amberio.workload.mix import Intention, Mix, Source
 from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.pace import Pace
-from tracegen.systems.amberio.workload.reads import carry_out
+from tracegen.systems.amberio.workload.reads import execute
 from tracegen.systems.amberio.workload.sent import MAKES_VERSION, SentWrite
 from tracegen.systems.amberio.workload.shapes import NULL_VERSION, Condition, Result
 from tracegen.systems.amberio.workload.window import Window
@@ -158,7 +158,7 @@ class Client:
     async def _read(self, read: Read, intention: Intention) -> None:
         node = self._choose_node(intention, 0)
         shared = self._shared
-        result = await carry_out(replace(read, node=node), shared.api, self._connection(node), shared.recorder)
+        result = await execute(replace(read, node=node), shared.api, self._connection(node), shared.recorder)
         if result is None:
             self._shun(node)
         else:

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from tracegen.core.cluster import Answer, Connection
+from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.history import Operation
 from tracegen.systems.amberio.workload.client import Shared
@@ -32,7 +32,7 @@ REPEATING: Final = (b"again" * 20, b"again" * 20, b"last" * 20)
 """The parts of an object in which one occurs twice."""
 
 
-class _NoAnswer(Exception):
+class _NoResponse(Exception):
     """The node is overloaded or unavailable."""
 
 
@@ -70,7 +70,7 @@ async def talk(shared: Shared) -> list[str]:
     try:
         async for line in exchanges:
             wrong.append(line)
-    except (_NoAnswer, NotSent, Lost):
+    except (_NoResponse, NotSent, Lost):
         pass
     except msgspec.DecodeError as error:
         wrong.append(f"a write was answered with what is no answer to it: {error}")
@@ -87,10 +87,10 @@ async def _ask(
     target: str,
     headers: Sequence[tuple[str, str]] = (),
     body: bytes | None = None,
-) -> Answer:
+) -> Response:
     answer = await connection.request(method, target, headers, body, shared.workload.deadline_s)
     if answer.status in (429, 500, 503, 507):
-        raise _NoAnswer
+        raise _NoResponse
     return answer
 
 
@@ -124,7 +124,7 @@ async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -
     """
     target = f"/_/api/v1/blobs/talk-{shared.seed}"
 
-    async def send(connection: Connection, write: _Reused, write_id: int) -> Answer:
+    async def send(connection: Connection, write: _Reused, write_id: int) -> Response:
         headers = (("x-amberio-write-id", f"s{shared.seed}-reused-{write_id}"), ("content-type", write.content_type))
         return await _ask(shared, connection, write.method, target + write.query, headers, write.body)
 
@@ -139,7 +139,7 @@ async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -
                 yield f"{impostor} under the write id of {write} was answered with {status}, not 409"
 
 
-def _substance(answer: Answer) -> list[object]:
+def _substance(answer: Response) -> list[object]:
     fields = msgspec.json.decode(answer.body, type=dict[str, object])
     return [fields.get(name) for name in ("generation", "etag", "version", "size_bytes", "delete_marker")]
 
@@ -156,7 +156,7 @@ async def _put_version(shared: Shared, connection: Connection, node: str, path: 
         if answer.status == 201:
             written = msgspec.json.decode(answer.body, type=_Written)
             return written
-        raise _NoAnswer
+        raise _NoResponse
     finally:
         shared.recorder.record(
             Operation(
@@ -216,22 +216,22 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
 
 
 async def _change_settings(shared: Shared, one: Connection, other: Connection, bucket: str) -> str:
-    async def ask(connection: Connection, method: str, target: str, body: bytes | None) -> Answer:
+    async def ask(connection: Connection, method: str, target: str, body: bytes | None) -> Response:
         return await _ask(shared, connection, method, target, (), body)
 
-    chance = random.Random(f"{shared.seed}/talk/settings")
-    return await lost_setting(bucket, partial(ask, one), partial(ask, other), chance)
+    rng = random.Random(f"{shared.seed}/talk/settings")
+    return await lost_setting(bucket, partial(ask, one), partial(ask, other), rng)
 
 
 async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
-    async def ask(method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None) -> Answer:
+    async def ask(method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None) -> Response:
         if method == "GET" and "?" not in target:  # the model repeats it itself
             return await one.request(method, target, headers, body, shared.workload.deadline_s)
         return await _ask(shared, one, method, target, headers, body)
 
     await _ask(shared, one, "PUT", bucket, (), b"")
-    chance = random.Random(f"{shared.seed}/talk/uploads")
-    busy, idle = (UploadsModel(ask, f"{bucket}/{key}", chance) for key in ("object", "idle"))
+    rng = random.Random(f"{shared.seed}/talk/uploads")
+    busy, idle = (UploadsModel(ask, f"{bucket}/{key}", rng) for key in ("object", "idle"))
     if shared.cluster.archive is None:
         return await busy.first_difference()
     # the idle object shares no part with an upload, and has time to be evicted
@@ -241,8 +241,8 @@ async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
 async def _use_versions(shared: Shared, one: Connection, bucket: str) -> str:
     await _ask(shared, one, "PUT", bucket, (), b"")
     await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
-    chance = random.Random(f"{shared.seed}/talk/versions")
-    return await VersionsModel(partial(_ask, shared, one), bucket, chance).first_difference()
+    rng = random.Random(f"{shared.seed}/talk/versions")
+    return await VersionsModel(partial(_ask, shared, one), bucket, rng).first_difference()
 
 
 async def _delete_several(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
@@ -369,5 +369,5 @@ def _versioning(status: str) -> bytes:
     return f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>".encode()
 
 
-def _etag(answer: Answer) -> str:
+def _etag(answer: Response) -> str:
     return answer.body.partition(b"<ETag>")[2].partition(b"</ETag>")[0].decode()

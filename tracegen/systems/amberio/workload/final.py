@@ -15,10 +15,10 @@ from tracegen.core.errors import Lost, NotSent
 from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version
 from tracegen.systems.amberio.workload.client import Shared
-from tracegen.systems.amberio.workload.reads import carry_out
+from tracegen.systems.amberio.workload.reads import execute
 from tracegen.systems.amberio.workload.shapes import Result
 
-PATIENCE_S: Final = 25.0
+TIMEOUT_S: Final = 25.0
 """A node gives up on a silent link for parts only after 20 s, and all of those may have become half-open."""
 PAUSE_S: Final = 0.1
 LIST_TRIES: Final = 3
@@ -45,11 +45,11 @@ async def _read_from(node: str, shared: Shared) -> str | None:
     numbers = itertools.count(1)
 
     async def answer(kind: Kind, path: str, version: Version | None = None) -> Result:
-        end_s = clock() + PATIENCE_S
+        end_s = clock() + TIMEOUT_S
         while True:
             client, deadline_s = final_reader(node), shared.workload.deadline_s
             read = Read(client, next(numbers), kind, path, node, deadline_s, version=version)
-            result = await carry_out(read, shared.api, connection, shared.recorder)
+            result = await execute(read, shared.api, connection, shared.recorder)
             if result is not None and result.outcome == "ok":
                 return result
             if clock() >= end_s:
@@ -82,7 +82,7 @@ async def _check_lists(node: str, connection: Connection, shared: Shared) -> str
     wrong = ""
     for _ in range(LIST_TRIES):
         try:
-            wrong = await shared.api.check_lists(connection, shared.prefix, PATIENCE_S)
+            wrong = await shared.api.check_lists(connection, shared.prefix, TIMEOUT_S)
         except (Lost, NotSent) as error:
             wrong = wrong or f"lists are not answered after all faults are healed: {error}"
             continue

@@ -28,4 +28,4 @@ async def write_first(shared: Shared, archive: ArchiveShape) -> None:
     listed = [Listed(0.0, FIRST, node, "put", key, at, size_bytes) for at, key in enumerate(keys, start=1)]
     await Client(FIRST, node, shared, Script(listed, shared.prefix)).run(FOREVER_US, think)
     if archive.evict_above_bytes:
-        await asyncio.sleep(2 * archive.request_life_s + EVICTED_S)
+        await asyncio.sleep(2 * archive.request_lifetime_s + EVICTED_S)

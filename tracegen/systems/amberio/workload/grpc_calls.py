@@ -17,7 +17,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError, Lost
 from tracegen.systems.amberio.workload.named import REQUEST_ID
 
@@ -59,7 +59,7 @@ class GrpcConnection:
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Answer:
+    ) -> Response:
         _, bucket, key = unquote(target).split("/", 2)
         known = ((name, value) for name, value in headers if not name.startswith((_USER, REQUEST_ID)))
         fields: dict[str, object] = {_FIELDS[name]: value for name, value in known}
@@ -79,7 +79,7 @@ class GrpcConnection:
             trailers = {name.encode(): str(value).encode() for name, value in tuple(error.trailing_metadata() or ())}
             if b"x-amberio-code" not in trailers:
                 raise Lost(f"{error.code().name}: {error.details()}") from None
-            return Answer(_STATUSES.get(error.code().name, 500), trailers, str(error.details()).encode())
+            return Response(_STATUSES.get(error.code().name, 500), trailers, str(error.details()).encode())
 
     def close(self) -> None:
         """Nothing stays open."""
@@ -104,7 +104,7 @@ def _put(fields: dict[str, object], body: bytes) -> tuple[str, list[dict[str, ob
     return "PutObjectStream", sent
 
 
-def _read(messages: Sequence[Any]) -> Answer:
+def _read(messages: Sequence[Any]) -> Response:
     first = messages[0]
     headers = {
         "etag": first.etag,
@@ -115,6 +115,6 @@ def _read(messages: Sequence[Any]) -> Answer:
     return _answer(304 if first.not_modified else 200, first, headers, b"".join(each.data for each in messages))
 
 
-def _answer(status: int, message: Any, headers: dict[str, str], body: bytes = b"") -> Answer:
+def _answer(status: int, message: Any, headers: dict[str, str], body: bytes = b"") -> Response:
     headers = headers | {"x-amberio-generation": str(message.generation)}
-    return Answer(status, {name.encode(): value.encode() for name, value in headers.items()}, body)
+    return Response(status, {name.encode(): value.encode() for name, value in headers.items()}, body)

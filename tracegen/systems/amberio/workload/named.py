@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.core.cluster import Answer, Connection
+from tracegen.core.cluster import Connection, Response
 
 REQUEST_ID: Final = "x-amberio-client-request-id"
 
@@ -23,7 +23,7 @@ class Named:
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Answer:
+    ) -> Response:
         return await self.connection.request(method, target, (*headers, (REQUEST_ID, self.id)), body, deadline_s)
 
     def close(self) -> None:

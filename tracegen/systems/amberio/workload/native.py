@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from tracegen.core.cluster import Answer, Cluster, Connection
+from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.shapes import (
@@ -131,7 +131,7 @@ def _target(path: str) -> str:
     return f"{BLOBS}/{quote(path)}"
 
 
-def _written(answer: Answer, *, deleted: bool) -> Result:
+def _written(answer: Response, *, deleted: bool) -> Result:
     if answer.status not in (200, 201):
         result = refused(answer)
         return replace(result, generation=0) if answer.status == 404 else result

@@ -25,18 +25,18 @@ def cut(body: bytes, count: int, name: str) -> Parts:
     Half of the uploads have a part that is first sent with other bytes, and half have an additional part that is not
     used.
     """
-    chance = random.Random(f"{name}/parts")
+    rng = random.Random(f"{name}/parts")
     count = max(1, min(count, len(body)))
     size_bytes = -(-len(body) // count) or 1
     pieces = [body[at : at + size_bytes] for at in range(0, len(body), size_bytes)] or [b""]
     numbers: list[int] = []
     for _ in pieces:
-        numbers.append((numbers[-1] if numbers else 0) + chance.randint(1, GAP_MAX))
+        numbers.append((numbers[-1] if numbers else 0) + rng.randint(1, GAP_MAX))
     sent = list(zip(numbers, pieces, strict=True))
-    chance.shuffle(sent)
-    if chance.random() < 0.5:
-        sent.insert(0, (chance.choice(numbers), b"replaced"))
-    if chance.random() < 0.5:
+    rng.shuffle(sent)
+    if rng.random() < 0.5:
+        sent.insert(0, (rng.choice(numbers), b"replaced"))
+    if rng.random() < 0.5:
         unused = [number for number in range(1, numbers[-1] + 2) if number not in numbers]
-        sent.insert(chance.randint(0, len(sent)), (chance.choice(unused), b"left out"))
+        sent.insert(rng.randint(0, len(sent)), (rng.choice(unused), b"left out"))
     return Parts(tuple(sent), tuple(numbers))

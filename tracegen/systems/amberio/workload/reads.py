@@ -10,7 +10,7 @@ from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.shapes import Result
 
 
-async def carry_out(read: Read, api: Api, connection: Connection, recorder: Recorder) -> Result | None:
+async def execute(read: Read, api: Api, connection: Connection, recorder: Recorder) -> Result | None:
     """Carry out a read and record it. Returns None if there was no answer; it is then recorded as failed."""
     named = Named(connection, request_id(read.client, read.op))
     invoke_us = recorder.clock.now_us()

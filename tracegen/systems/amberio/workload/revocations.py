@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.node_config import KEY
 from tracegen.systems.amberio.workload.client import Shared
@@ -58,7 +58,7 @@ class Revocations:
 
     def __init__(self, shared: Shared) -> None:
         self._shared = shared
-        self._chance = random.Random(f"{shared.seed}/revocations")
+        self._rng = random.Random(f"{shared.seed}/revocations")
         self._numbers = itertools.count()
         self._holders: list[_Holder] = []
         self._problems: dict[str, str] = {}
@@ -104,7 +104,7 @@ class Revocations:
             if (made := _result(await self._call(node, _OWNER, action, UserName=name, **more))) is None:
                 return
         if session := _result(await self._call(node, made["AccessKey"], "GetSessionToken")):
-            how = self._chance.choice(("UpdateAccessKey", "DeleteAccessKey", "DeleteUserPolicy"))
+            how = self._rng.choice(("UpdateAccessKey", "DeleteAccessKey", "DeleteUserPolicy"))
             self._holders.append(_Holder(name, made["AccessKey"], session["Credentials"], how))
 
     async def _revoke(self, holder: _Holder) -> None:
@@ -129,7 +129,7 @@ class Revocations:
         async with asyncio.TaskGroup() as tasks:
             while await self._goes_on(PROBE_S):
                 if self._holders:
-                    tasks.create_task(self._try(self._chance.choice(self._holders[-RECENT:]), node))
+                    tasks.create_task(self._try(self._rng.choice(self._holders[-RECENT:]), node))
 
     async def _try(self, holder: _Holder, node: str) -> bool:
         """Returns whether the node has decided."""
@@ -137,7 +137,7 @@ class Revocations:
         if holder.revoked_by == "DeleteUserPolicy":
             answer = await self._call(node, holder.key, "GetUser")
         else:  # malformed, which S3 notices after it has admitted the caller, and without reading anything else
-            answer = await self._ask(node, self._chance.choice((holder.key, holder.session)), "/?max-buckets=0", None)
+            answer = await self._ask(node, self._rng.choice((holder.key, holder.session)), "/?max-buckets=0", None)
         if answer is None:
             return False
         is_admitted = answer.status == 200 or b"max-buckets must be" in answer.body
@@ -148,10 +148,10 @@ class Revocations:
             self._problems.setdefault(node, f"{node} refused {holder.name}, whose key and policy were acknowledged")
         return is_admitted or is_refused
 
-    async def _call(self, node: str, keys: Keys, action: str, **parameters: str) -> Answer | None:
+    async def _call(self, node: str, keys: Keys, action: str, **parameters: str) -> Response | None:
         return await self._ask(node, keys, "/", urlencode({"Action": action, **parameters}).encode())
 
-    async def _ask(self, node: str, keys: Keys, target: str, form: bytes | None) -> Answer | None:
+    async def _ask(self, node: str, keys: Keys, target: str, form: bytes | None) -> Response | None:
         headers = [("accept", "application/json"), *headers_of(keys).items()]
         method, deadline_s = "POST" if form else "GET", self._shared.workload.deadline_s
         with closing(self._shared.cluster.connection(node)) as connection:
@@ -161,11 +161,11 @@ class Revocations:
                 return None
 
     async def _goes_on(self, mean_pause_s: float) -> bool:
-        await asyncio.sleep(self._chance.uniform(0, 2 * mean_pause_s))
+        await asyncio.sleep(self._rng.uniform(0, 2 * mean_pause_s))
         return asyncio.get_running_loop().time() < self._end_s or self._shared.is_load_extended()
 
     def _any_node(self) -> str:
-        return self._chance.choice(self._shared.cluster.nodes)
+        return self._rng.choice(self._shared.cluster.nodes)
 
 
 def headers_of(keys: Keys) -> dict[str, str]:
@@ -173,5 +173,5 @@ def headers_of(keys: Keys) -> dict[str, str]:
     return {header: keys[name] for name, header in _HEADERS.items() if name in keys}
 
 
-def _result(answer: Answer | None) -> Any:
+def _result(answer: Response | None) -> Any:
     return json.loads(answer.body) if answer is not None and answer.status == 200 else None

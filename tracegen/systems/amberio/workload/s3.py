@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from tracegen.core.cluster import Answer, Cluster, Connection
+from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version, Write
@@ -90,7 +90,7 @@ class S3:
             connection.close()
         raise HarnessError(f"the bucket {self._bucket} cannot be made: {reason}")
 
-    async def _make(self, connection: Connection, status: str | None) -> Answer:
+    async def _make(self, connection: Connection, status: str | None) -> Response:
         target = f"/{self._bucket}"
         answer = await connection.request("PUT", target, (), b"", BEGIN_S)
         if self._encryption and answer.status in (200, 409):
@@ -312,7 +312,7 @@ def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _deleted(answer: Answer, version: Version | None) -> Result:
+def _deleted(answer: Response, version: Version | None) -> Result:
     """The result of a DELETE. If it named a version, the answer does not show what is current now."""
     if answer.status != 204:
         return refused(answer)
@@ -323,7 +323,7 @@ def _deleted(answer: Answer, version: Version | None) -> Result:
     return Result("ok", 204, number, deleted=is_gone, version=_version(answer))
 
 
-def _written(answer: Answer, etag: str | None, *, deleted: bool | None, note: str | None = None) -> Result:
+def _written(answer: Response, etag: str | None, *, deleted: bool | None, note: str | None = None) -> Result:
     if answer.status != 200:
         return refused(answer)
     number = generation(answer)
@@ -332,7 +332,7 @@ def _written(answer: Answer, etag: str | None, *, deleted: bool | None, note: st
     return Result("ok", 200, number, bare(etag), deleted=deleted, note=note, version=_version(answer))
 
 
-def _version(answer: Answer) -> int | None:
+def _version(answer: Response) -> int | None:
     version = header(answer, b"x-amz-version-id")
     return _number(version) if version else None
 
@@ -352,11 +352,11 @@ def _target(path: str) -> str:
     return f"/{quote(path)}"
 
 
-def _document(answer: Answer) -> ElementTree.Element | None:
+def _document(answer: Response) -> ElementTree.Element | None:
     return ElementTree.fromstring(answer.body) if answer.status == 200 else None
 
 
-def _text(answer: Answer, name: str) -> str | None:
+def _text(answer: Response, name: str) -> str | None:
     found = _document(answer)
     return None if found is None else _of(found, name) or None
 

@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 
 ROUNDS: Final = 3
 ACKNOWLEDGED: Final = (200, 204)
@@ -20,15 +20,15 @@ DOCUMENTS: Final[Mapping[str, str]] = {
 }
 """A document of each kind; it differs by one word."""
 
-Ask = Callable[[str, str, bytes | None], Awaitable[Answer]]
+Ask = Callable[[str, str, bytes | None], Awaitable[Response]]
 """Sends method, target and body to one node."""
 
 
-async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, chance: random.Random) -> str:
+async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, rng: random.Random) -> str:
     """Change two settings at once, at two nodes, a few times. Returns the first that is not as it should be, or ""."""
     there: dict[str, str] = {}
     for number in range(ROUNDS):
-        changes = [(kind, _word(kind, number, chance)) for kind in chance.sample(sorted(DOCUMENTS), 2)]
+        changes = [(kind, _word(kind, number, rng)) for kind in rng.sample(sorted(DOCUMENTS), 2)]
         answers = await asyncio.gather(
             *(
                 ask("PUT", f"{bucket}?{kind}", DOCUMENTS[kind].format(word).encode())
@@ -46,5 +46,5 @@ async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, chance: random
     return ""
 
 
-def _word(kind: str, number: int, chance: random.Random) -> str:
-    return chance.choice(("Enabled", "Suspended")) if kind == "versioning" else f"round-{number}"
+def _word(kind: str, number: int, rng: random.Random) -> str:
+    return rng.choice(("Enabled", "Suspended")) if kind == "versioning" else f"round-{number}"

@@ -10,7 +10,7 @@ import re
 from contextlib import closing
 from typing import Final
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.settings_model import ACKNOWLEDGED, DOCUMENTS
@@ -25,7 +25,7 @@ class SettingsRace:
     def __init__(self, shared: Shared) -> None:
         self._shared = shared
         self._target = f"/{shared.prefix.partition('/')[0]}?tagging"
-        self._chance = random.Random(f"{shared.seed}/settings")
+        self._rng = random.Random(f"{shared.seed}/settings")
         self._acknowledged: set[int] = set()
         self._newest = 0
         self._stale: dict[str, str] = {}
@@ -39,7 +39,7 @@ class SettingsRace:
     async def _write(self, end_s: float) -> None:
         numbers = itertools.count(1)
         while await self._goes_on(self._shared.workload.settings_every_s, end_s):
-            number, node = next(numbers), self._chance.choice(self._shared.cluster.nodes)
+            number, node = next(numbers), self._rng.choice(self._shared.cluster.nodes)
             answer = await self._ask(node, "PUT", DOCUMENTS["tagging"].format(number).encode())
             if answer is not None and answer.status in ACKNOWLEDGED:
                 self._acknowledged.add(number)
@@ -57,10 +57,10 @@ class SettingsRace:
             self._newest = max(self._newest, number)
 
     async def _goes_on(self, mean_pause_s: float, end_s: float) -> bool:
-        await asyncio.sleep(self._chance.uniform(0, 2 * mean_pause_s))
+        await asyncio.sleep(self._rng.uniform(0, 2 * mean_pause_s))
         return asyncio.get_running_loop().time() < end_s or self._shared.is_load_extended()
 
-    async def _ask(self, node: str, method: str, body: bytes | None) -> Answer | None:
+    async def _ask(self, node: str, method: str, body: bytes | None) -> Response | None:
         with closing(self._shared.cluster.connection(node)) as connection:
             try:
                 return await connection.request(method, self._target, (), body, self._shared.workload.deadline_s)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.history import ListedVersion, Outcome
 
 OUTCOME: Final = b"x-amberio-outcome"
@@ -104,7 +104,7 @@ def read_headers(condition: Condition, span: tuple[int, int] | None) -> tuple[tu
     return (*headers, ("range", f"bytes={first}" if first < 0 else f"bytes={first}-{last}"))
 
 
-def read_result(answer: Answer, condition: Condition, span: tuple[int, int] | None) -> Result | None:
+def read_result(answer: Response, condition: Condition, span: tuple[int, int] | None) -> Result | None:
     """The result of a get if its answer shows an existing object; None for any other answer."""
     number, etag = generation(answer), bare(header(answer, b"etag"))
     modified = header(answer, b"last-modified") or None
@@ -147,7 +147,7 @@ def _may_refuse(status: int, condition: Condition, etag: str | None) -> bool:
     return condition.kind == ("etag_is_not" if status == 304 else "etag_is") and not is_met(condition, etag)
 
 
-def _piece(answer: Answer, span: tuple[int, int], result: Result) -> Result:
+def _piece(answer: Response, span: tuple[int, int], result: Result) -> Result:
     """The result of a partial answer, which must have exactly the requested range."""
     content_range = header(answer, b"content-range")
     found = CONTENT_RANGE.fullmatch(content_range)
@@ -162,7 +162,7 @@ def _piece(answer: Answer, span: tuple[int, int], result: Result) -> Result:
     return replace(result, piece=Piece(first, answer.body))
 
 
-def _unsatisfiable(answer: Answer, span: tuple[int, int]) -> Result:
+def _unsatisfiable(answer: Response, span: tuple[int, int]) -> Result:
     """The result of a refused range, of which the body must have no byte."""
     found = NO_RANGE.fullmatch(header(answer, b"content-range"))
     if found is None or (0 if span[0] < 0 else span[0]) < int(found[1]):
@@ -177,7 +177,7 @@ _MAY_BE_DONE: Final = frozenset({424, 503})
 _EXPECTED: Final = frozenset({404, 409, 410, 412, 429, 503, 507})
 
 
-def refused(answer: Answer) -> Result:
+def refused(answer: Response) -> Result:
     """An answer other than the requested result: either nothing was done, or the outcome is unknown."""
     if answer.status in _MAY_BE_DONE:
         outcome = answer.headers.get(OUTCOME, b"failed")
@@ -188,12 +188,12 @@ def refused(answer: Answer) -> Result:
     return unexpected(answer, "")
 
 
-def unexpected(answer: Answer, why: str) -> Result:
+def unexpected(answer: Response, why: str) -> Result:
     """An answer outside the API."""
     return Result(outcome="unknown", status=answer.status, unexpected=_describe(answer, why))
 
 
-def _describe(answer: Answer, why: str) -> str:
+def _describe(answer: Response, why: str) -> str:
     return " ".join((str(answer.status), why, answer.body[:200].decode("utf-8", "replace"))).replace("  ", " ")
 
 
@@ -205,18 +205,18 @@ def content_type(of: str) -> str:
     return f"text/x.{zlib.crc32(of.encode()) % 4}"
 
 
-def other_type(answer: Answer, of: str) -> str:
+def other_type(answer: Response, of: str) -> str:
     """What is wrong with the media type of an answer; "" if it is right."""
     received = header(answer, b"content-type")
     return "" if received == content_type(of) else f"Content-Type is {received!r}, and {content_type(of)!r} was written"
 
 
-def header(answer: Answer, name: bytes) -> str:
+def header(answer: Response, name: bytes) -> str:
     """The header with this lower-case name, or ""."""
     return answer.headers.get(name, b"").decode("latin-1")
 
 
-def generation(answer: Answer) -> int | None:
+def generation(answer: Response) -> int | None:
     """The generation in an answer; None if there is none."""
     value: Sequence[int] = answer.headers.get(b"x-amberio-generation", b"")
     text = bytes(value)

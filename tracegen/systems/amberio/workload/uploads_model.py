@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.shapes import header
 
@@ -27,7 +27,7 @@ READ_S: Final = 10.0
 """How long a healthy cluster may take to return a body."""
 AGAIN_S: Final = 0.2
 
-Ask = Callable[[str, str, Sequence[tuple[str, str]], bytes | None], Awaitable[Answer]]
+Ask = Callable[[str, str, Sequence[tuple[str, str]], bytes | None], Awaitable[Response]]
 """Sends method, target, headers and body."""
 Named = Sequence[tuple[int, str]]
 """The numbers and etags of the parts that a completion asks for."""
@@ -53,10 +53,10 @@ class _Upload:
 class UploadsModel:
     """The object at `target`, which does not exist yet, and its uploads. Its GET raises only Lost, NotSent."""
 
-    def __init__(self, ask: Ask, target: str, chance: random.Random) -> None:
+    def __init__(self, ask: Ask, target: str, rng: random.Random) -> None:
         self._ask = ask
         self._target = target
-        self._chance = chance
+        self._rng = rng
         self._open: list[_Upload] = []
         self._content: bytes | None = None
 
@@ -86,17 +86,17 @@ class UploadsModel:
         return await self._complete(self._open[-1])
 
     async def _step(self) -> str:
-        chance = self._chance
-        if not self._open or (len(self._open) < UPLOADS_MAX and chance.random() < 0.1):
+        rng = self._rng
+        if not self._open or (len(self._open) < UPLOADS_MAX and rng.random() < 0.1):
             return await self._begin()
-        if chance.random() < 0.1:
-            await asyncio.sleep(chance.uniform(*REST_S))
+        if rng.random() < 0.1:
+            await asyncio.sleep(rng.uniform(*REST_S))
             return await self.check_content()
-        upload = chance.choice(self._open)
-        if len(upload.parts) < len(NUMBERS) and chance.random() < 0.5:
+        upload = rng.choice(self._open)
+        if len(upload.parts) < len(NUMBERS) and rng.random() < 0.5:
             return await self._send_any(upload)
         does = (self._send_any, self._complete_wrongly, self._complete_if_absent, self._complete, self._abort)
-        (step,) = chance.choices((*does, self._complete_with_some), (6, 3, 3, 2, 1, 2))
+        (step,) = rng.choices((*does, self._complete_with_some), (6, 3, 3, 2, 1, 2))
         return await step(upload)
 
     async def _begin(self) -> str:
@@ -106,7 +106,7 @@ class UploadsModel:
         return "" if found else f"an upload cannot be begun: {answer.status}"
 
     async def _send_any(self, upload: _Upload) -> str:
-        return await self._send(upload, self._chance.choice(NUMBERS), self._chance.choice(BODIES))
+        return await self._send(upload, self._rng.choice(NUMBERS), self._rng.choice(BODIES))
 
     async def _send(self, upload: _Upload, number: int, body: bytes) -> str:
         """Upload a part, which may replace an earlier one."""
@@ -129,7 +129,7 @@ class UploadsModel:
         """Leave out a part, which need not be the last."""
         if len(upload.parts) < 2:
             return ""
-        del upload.parts[self._chance.choice(sorted(upload.parts))]
+        del upload.parts[self._rng.choice(sorted(upload.parts))]
         return await self._complete_with(upload)
 
     async def _complete_with(self, upload: _Upload) -> str:
@@ -145,7 +145,7 @@ class UploadsModel:
         gone = [pair for pair in upload.replaced if upload.parts[pair[0]][0] != pair[1]]
         if not gone:
             return ""
-        answer = await self._completed(upload, [self._chance.choice(gone)])
+        answer = await self._completed(upload, [self._rng.choice(gone)])
         return "" if answer.status == 400 else f"a part that was replaced is taken for another one: {answer.status}"
 
     async def _complete_if_absent(self, upload: _Upload) -> str:
@@ -174,7 +174,7 @@ class UploadsModel:
             marker = page.findtext("{*}NextPartNumberMarker", "")
         return listed
 
-    async def _completed(self, upload: _Upload, named: Named, headers: Sequence[tuple[str, str]] = ()) -> Answer:
+    async def _completed(self, upload: _Upload, named: Named, headers: Sequence[tuple[str, str]] = ()) -> Response:
         parts = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in named)
         document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
         return await self._ask("POST", self._of(upload), headers, document.encode())

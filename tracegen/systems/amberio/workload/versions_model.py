@@ -54,25 +54,25 @@ class _Version:
 class VersionsModel:
     """The bucket at the target `bucket`, which is empty and has versioning enabled."""
 
-    def __init__(self, ask: Ask, bucket: str, chance: random.Random) -> None:
+    def __init__(self, ask: Ask, bucket: str, rng: random.Random) -> None:
         self._ask = ask
         self._bucket = bucket
-        self._chance = chance
+        self._rng = rng
         self._versions: list[_Version] = []  # the newest first
 
     async def first_difference(self) -> str:
         """Send random requests, and return what was wrong first, or ""."""
-        chance = self._chance
-        busy = chance.choice(KEYS)
-        steps = [(chance.choices((self._put, self._mark), (3, 1))[0], key) for key in (*KEYS, busy)]
-        steps += [(chance.choice((self._put, self._mark, self._tag, self._delete)), busy) for _ in range(CHANGES)]
+        rng = self._rng
+        busy = rng.choice(KEYS)
+        steps = [(rng.choices((self._put, self._mark), (3, 1))[0], key) for key in (*KEYS, busy)]
+        steps += [(rng.choice((self._put, self._mark, self._tag, self._delete)), busy) for _ in range(CHANGES)]
         for step, key in (*steps, (self._get, busy)):
             if wrong := await step(key):
                 return f"{self._bucket}/{key}: {wrong}"
         lists = [(_VERSIONS, "", "", len(steps))]
-        for prefix, page_size in (("", 1), (chance.choice(PREFIXES), 2)):
-            listing = chance.choice((_OBJECTS_V1, _OBJECTS_V2, _OBJECTS_V2, _VERSIONS))
-            lists.append((listing, prefix, chance.choice(STARTS), page_size))
+        for prefix, page_size in (("", 1), (rng.choice(PREFIXES), 2)):
+            listing = rng.choice((_OBJECTS_V1, _OBJECTS_V2, _OBJECTS_V2, _VERSIONS))
+            lists.append((listing, prefix, rng.choice(STARTS), page_size))
         lists += [(replace(listing, delimiter="/"), "", "", 1) for listing in (_OBJECTS_V1, _OBJECTS_V2, _VERSIONS)]
         for each in lists:
             if wrong := await self._list(*each):
@@ -80,7 +80,7 @@ class VersionsModel:
         return await self._list(_VERSIONS, busy, "", 2, is_deleting=True)
 
     async def _put(self, key: str) -> str:
-        return await self._add(key, "PUT", self._chance.randbytes(4).hex().encode())
+        return await self._add(key, "PUT", self._rng.randbytes(4).hex().encode())
 
     async def _mark(self, key: str) -> str:
         return await self._add(key, "DELETE", None)
@@ -96,14 +96,14 @@ class VersionsModel:
         objects = [version for version in self._of(key) if version.body is not None]
         if not objects:
             return await self._put(key)
-        target = f"{self._bucket}/{key}?tagging&versionId={self._chance.choice(objects).id}"
+        target = f"{self._bucket}/{key}?tagging&versionId={self._rng.choice(objects).id}"
         answer = await self._ask("PUT", target, (), DOCUMENTS["tagging"].format(len(objects)).encode())
         return "" if answer.status == 200 else f"a version cannot be tagged: {answer.status}"
 
     async def _delete(self, key: str) -> str:
         if not self._of(key):
             return await self._mark(key)
-        version = self._chance.choice(self._of(key))
+        version = self._rng.choice(self._of(key))
         self._versions.remove(version)
         answer = await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version.id}", (), None)
         return "" if answer.status == 204 else f"version {version.id} cannot be deleted: {answer.status}"

@@ -17,7 +17,7 @@ class Window:
 
     def __init__(self) -> None:
         self._started: Counter[str] = Counter()
-        self._unsettled: Counter[str] = Counter()
+        self._unfinalized: Counter[str] = Counter()
         self._bounds: dict[str, list[int]] = {}
 
     def is_full(self, path: str) -> bool:
@@ -28,14 +28,14 @@ class Window:
 
     def begin(self, path: str) -> int:
         """Count a write before it is first sent. Returns the bound up to which its write id is certainly recognised."""
-        bound = self._started[path] + RECENT_WRITES - self._unsettled[path]
+        bound = self._started[path] + RECENT_WRITES - self._unfinalized[path]
         self._started[path] += 1
-        self._unsettled[path] += 1
+        self._unfinalized[path] += 1
         return bound
 
     def settle(self, path: str) -> None:
         """A write has a definite answer, so it cannot take effect later."""
-        self._unsettled[path] -= 1
+        self._unfinalized[path] -= 1
 
     def may_send_again(self, path: str, bound: int) -> bool:
         return self._started[path] < bound

@@ -9,7 +9,7 @@ import { linkTo, listPages } from "../objects/listing.js";
 import { droppedFiles, upload } from "../objects/uploads.js";
 import { inParallel, send } from "../requests.js";
 
-const DELETES_AT_ONCE = 4;
+const DELETE_CONCURRENCY = 4;
 
 const selected = new Set();
 let bucket, prefix, pages, rows;
@@ -104,7 +104,7 @@ function remove(entries) {
   const removeOne = async (entry) => {
     if (!entry.isFolder) return send(removal(entry));
     for await (const page of listPages({ bucket: entry.bucket, prefix: entry.key, delimiter: null })) {
-      await inParallel(page.entries.map(removal), DELETES_AT_ONCE, send);
+      await inParallel(page.entries.map(removal), DELETE_CONCURRENCY, send);
     }
   };
   const ofFolders = entries.some((entry) => entry.isFolder) ? "A folder is deleted with everything in it. " : "";
@@ -117,7 +117,7 @@ function remove(entries) {
       entries.map((entry) =>
         entry.isFolder ? { aws: ["s3", "rm", "--recursive", `s3://${bucket}/${entry.key}`] } : removal(entry),
       ),
-    run: () => inParallel(entries, DELETES_AT_ONCE, removeOne),
+    run: () => inParallel(entries, DELETE_CONCURRENCY, removeOne),
     done: refresh,
   });
 }

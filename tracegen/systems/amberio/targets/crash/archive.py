@@ -33,10 +33,10 @@ async def open_archive(root: Path) -> Archive:
     return await open_directory(root, RealClock(), RealRandom(), LIMITS)
 
 
-async def write_some(root: Path, witness: Witness, chance: Random) -> None:
+async def write_some(root: Path, witness: Witness, rng: Random) -> None:
     """Write, replace and delete objects."""
-    archive, keys = await open_archive(root), chance.sample(KEYS, 2)
-    writes = [(chance.choice(keys), _some_body(chance)) for _ in range(WRITES)]
+    archive, keys = await open_archive(root), rng.sample(KEYS, 2)
+    writes = [(rng.choice(keys), _some_body(rng)) for _ in range(WRITES)]
     for key, body in (*writes, (NESTED, b"old"), (NESTED, None), (NESTED, b"new")):
         acknowledge = witness.asks_archive(key, body)
         await (archive.delete(key) if body is None else archive.put(key, body))
@@ -44,8 +44,8 @@ async def write_some(root: Path, witness: Witness, chance: Random) -> None:
     await archive.close()
 
 
-def _some_body(chance: Random) -> bytes | None:
-    return None if chance.random() < 0.3 else chance.randbytes(chance.choice(SIZES))
+def _some_body(rng: Random) -> bytes | None:
+    return None if rng.random() < 0.3 else rng.randbytes(rng.choice(SIZES))
 
 
 async def faults_after_crash(root: Path, witness: Witness, owed: Owed) -> AsyncIterator[str]:
@@ -73,13 +73,13 @@ async def faults_after_crash(root: Path, witness: Witness, owed: Owed) -> AsyncI
         await archive.close()
 
 
-async def faults_after_damage(root: Path, chance: Random) -> AsyncIterator[str]:
+async def faults_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
     """Fill an archive. Then each file rots in turn, each part gets lost, and the directory is unmounted."""
-    archive, held = await open_archive(root), {key: chance.randbytes(size) for key, size in zip(KEYS, cycle(SIZES))}
+    archive, held = await open_archive(root), {key: rng.randbytes(size) for key, size in zip(KEYS, cycle(SIZES))}
     try:
         for key, body in held.items():
             await archive.put(key, body)
-            async for fault in _faults_of_object(archive, root, key, body, chance):
+            async for fault in _faults_of_object(archive, root, key, body, rng):
                 yield fault
         async for fault in _contradictions(archive, held):
             yield fault
@@ -96,14 +96,14 @@ async def faults_after_damage(root: Path, chance: Random) -> AsyncIterator[str]:
         await archive.close()
 
 
-async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes, chance: Random) -> AsyncIterator[str]:
+async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes, rng: Random) -> AsyncIterator[str]:
     """A damaged object is reported as such, and can be written anew."""
     for damage in ("a part rots", "a part is lost", "its metadata rots"):
         about = next(file for file in root.rglob("*=m") if f'"key":"{key}"'.encode() in file.read_bytes())
         parts = [file for file in sorted(about.parent.glob("*=b.*")) if file.suffix[1:].encode() in about.read_bytes()]
-        file = about if damage == "its metadata rots" else chance.choice(parts)
+        file = about if damage == "its metadata rots" else rng.choice(parts)
         content = bytearray(file.read_bytes())
-        content[chance.randrange(len(content))] ^= 1 << chance.randrange(8)
+        content[rng.randrange(len(content))] ^= 1 << rng.randrange(8)
         file.write_bytes(content)
         if damage == "a part is lost":
             file.unlink()

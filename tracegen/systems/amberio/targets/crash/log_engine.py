@@ -55,24 +55,22 @@ class Subject(NamedTuple):
 
 def try_crashes(seed: int) -> tuple[int, list[str]]:
     """How many distinct states were recovered, and what was wrong with the first that failed."""
-    chance, count = random.Random(f"{seed}/crashes"), 0
+    rng, count = random.Random(f"{seed}/crashes"), 0
     for name, workload, recover, is_only_copy in SUBJECTS:
         files = MemoryFiles()
         try:
-            expected = workload(files, chance)
+            expected = workload(files, rng)
         except FAILURES as error:
             return count, [f"the {name} fails without a power cut: {error!r}"]
         after_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
-        for fault in chain(_faults(files, recover, expected, chance), _rot(files, recover, after_rot, chance)):
+        for fault in chain(_faults(files, recover, expected, rng), _rot(files, recover, after_rot, rng)):
             count += 1
             if fault:
                 return count, [f"the {name} {fault}"]
     return count, []
 
 
-def _faults(
-    files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random | None
-) -> Iterator[str]:
+def _faults(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random | None) -> Iterator[str]:
     """For each distinct state, what is wrong with it, or ""."""
     seen = set()
     for crash in crashes(files.operations):
@@ -86,14 +84,14 @@ def _faults(
             yield f"does not recover {where}: {error!r}"
             continue
         yield "" if found in expected[crash.answers :] else f"has lost or mixed up commits {where}"
-        if chance is not None and chance.random() < RECOVERIES_CRASHED:
+        if rng is not None and rng.random() < RECOVERIES_CRASHED:
             for fault in _faults(left, recover, expected[crash.answers :], None):
                 yield fault and f"{fault}, in the recovery {where}"
 
 
-def _rot(files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random) -> Iterator[str]:
+def _rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random) -> Iterator[str]:
     """For each damage, what is wrong with the recovery, or an empty text."""
-    for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, chance):
+    for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, rng):
         try:
             yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"
         except Corrupt:
@@ -102,10 +100,10 @@ def _rot(files: MemoryFiles, recover: Recover, expected: list[object], chance: r
             yield f"fails after bit rot with {error!r}"
 
 
-def _damaged(whole: dict[str, bytes], chance: random.Random) -> Iterator[MemoryFiles]:
+def _damaged(whole: dict[str, bytes], rng: random.Random) -> Iterator[MemoryFiles]:
     """Flipped bits anywhere; then in the first headers of each file, which chance seldom hits; then zeroed pages."""
     for _ in range(FLIPS):
-        (left := MemoryFiles(whole)).rot(chance)
+        (left := MemoryFiles(whole)).rot(rng)
         yield left
     for name, content in whole.items():
         for at in range(0, min(len(content), HEADERS_BYTES), 2):
@@ -115,7 +113,7 @@ def _damaged(whole: dict[str, bytes], chance: random.Random) -> Iterator[MemoryF
             yield left
 
 
-def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
+def _pager_works(files: Witnessed, rng: random.Random) -> list[object]:
     """Two transactions at a time overwrite their halves of the pages, across checkpoints, evictions and kills."""
     pager = Pager(files, _LAYOUT)
     for page in range(PAGES):
@@ -127,11 +125,11 @@ def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
     files.answer(1)
     open_ones: dict[int, tuple[int, dict[tuple[int, int], bytes]]] = {}
     for _ in range(2 * STEPS):
-        side, what = chance.randrange(2), chance.choices(("write", "commit", "checkpoint", "kill"), (10, 3, 2, 1))[0]
+        side, what = rng.randrange(2), rng.choices(("write", "commit", "checkpoint", "kill"), (10, 3, 2, 1))[0]
         if what == "write":
             transaction, written = open_ones.setdefault(side, (pager.begin(), {}))
-            page = chance.randrange(PAGES)
-            written[page, side] = chance.randbytes(half)
+            page = rng.randrange(PAGES)
+            written[page, side] = rng.randbytes(half)
             pager.write(transaction, page, side * half, written[page, side])
         elif what == "commit" and side in open_ones:
             transaction, written = open_ones.pop(side)
@@ -184,23 +182,23 @@ def _stays(key: str) -> bool:
     return key == KEYS[0]
 
 
-def _engine_works(files: Witnessed, chance: random.Random, steps: int = STEPS) -> list[object]:
+def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> list[object]:
     """Applies, purges and takes back entries that span pages; in some runs each commit is synced."""
-    layout = Layout(1024, 2, 3072, 3000, syncs_commits=chance.random() < 0.5)
+    layout = Layout(1024, 2, 3072, 3000, syncs_commits=rng.random() < 0.5)
     engine, heap = Engine(files, layout), _Heap()
     expected = [heap.held]
     for _ in range(steps):
-        what = chance.choices(("apply", "purge", "keep", "checkpoint", "kill"), (6, 3, 2, 1, 1))[0]
+        what = rng.choices(("apply", "purge", "keep", "checkpoint", "kill"), (6, 3, 2, 1, 1))[0]
         if what == "apply":
-            seqs = range(len(heap.rows) + 1, len(heap.rows) + chance.randint(2, 4))
-            new = [Row(chance.choice(KEYS), seq, seq, chance.randbytes(chance.choice(VALUE_BYTES))) for seq in seqs]
+            seqs = range(len(heap.rows) + 1, len(heap.rows) + rng.randint(2, 4))
+            new = [Row(rng.choice(KEYS), seq, seq, rng.randbytes(rng.choice(VALUE_BYTES))) for seq in seqs]
             heap.rows, heap.kept = heap.rows + new, heap.kept + new
             engine.apply(heap.rows)
         elif what == "purge":
-            heap.purge(archived := chance.choice((len(heap.rows), chance.randint(heap.purged, len(heap.rows)))))
+            heap.purge(archived := rng.choice((len(heap.rows), rng.randint(heap.purged, len(heap.rows)))))
             engine.purge(archived, 0, _stays)
         elif what == "keep":
-            _keep(engine, heap, chance)
+            _keep(engine, heap, rng)
         elif what == "checkpoint":
             engine.pager.checkpoint()
         else:
@@ -212,9 +210,9 @@ def _engine_works(files: Witnessed, chance: random.Random, steps: int = STEPS) -
     return expected
 
 
-def _keep(engine: Engine, heap: _Heap, chance: random.Random) -> None:
+def _keep(engine: Engine, heap: _Heap, rng: random.Random) -> None:
     """Offer it the newest purged version of each key; sometimes as looked up before the last purge."""
-    offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), chance.random() < 0.3
+    offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), rng.random() < 0.3
     taken = [row for row in offered if not is_stale and all(other.key != row.key for other in heap.kept)]
     heap.kept += taken
     assert engine.keep(offered, heap.purged - is_stale) == taken, "it takes back what it lacks, unless that is stale"
@@ -244,9 +242,9 @@ def _engine_holds(files: Files) -> object:
     return _held_by(Engine(files, _LAYOUT))
 
 
-def _erasure_works(files: Witnessed, chance: random.Random) -> list[object]:
+def _erasure_works(files: Witnessed, rng: random.Random) -> list[object]:
     """An engine that is being erased is what it was, or is found corrupt; afterwards it is empty for good."""
-    expected = _engine_works(files, chance, STEPS // 3)
+    expected = _engine_works(files, rng, STEPS // 3)
     engine = Engine(files, _LAYOUT)
     for _ in range(3):
         engine.pager.checkpoint()
@@ -264,20 +262,20 @@ def _erasure_leaves(files: Files) -> object:
         return None
 
 
-def _log_works(files: Witnessed, chance: random.Random) -> list[object]:
+def _log_works(files: Witnessed, rng: random.Random) -> list[object]:
     """Every call is durable when it returns."""
     log, entries, lwm, trimmed, term = Contents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
     expected: list[object] = [(0, 0, 0, [])]
     for step in range(1, STEPS):
-        what = chance.choices(("append", "release", "trim", "elect"), (4, 2, 2, 1))[0]
+        what = rng.choices(("append", "release", "trim", "elect"), (4, 2, 2, 1))[0]
         if what == "append":
-            new = [(step, chance.randbytes(chance.choice((10, 1200)))) for _ in range(chance.randint(1, 2))]
+            new = [(step, rng.randbytes(rng.choice((10, 1200)))) for _ in range(rng.randint(1, 2))]
             log.append([Proposal(token, 0, BLIND, payload) for token, payload in new], 10**9)
             entries += new
         elif what == "release":
-            log.release(lwm := chance.randint(lwm, len(entries)))
+            log.release(lwm := rng.randint(lwm, len(entries)))
         elif what == "trim":
-            log.trim(trimmed := chance.randint(trimmed, lwm))
+            log.trim(trimmed := rng.randint(trimmed, lwm))
         else:
             term += 1
             log.next_term()

@@ -78,15 +78,15 @@ class _Observed(Pager):
 
 def trace_recoveries(seed: int) -> bytes:
     """The events of two transactions at a time, with flushes, checkpoints and power cuts, some right after another."""
-    chance, files, notes = random.Random(f"{seed}/recovery"), MemoryFiles(), _Notes()
+    rng, files, notes = random.Random(f"{seed}/recovery"), MemoryFiles(), _Notes()
     first = Pager(files, _LAYOUT)
     for page in PAGES:
         first.allocate(page)
     first.checkpoint()
     pager, open_ones, count = _Observed(files, notes), dict[int, int](), 0
     for _ in range(STEPS):
-        what = chance.choices(("write", "commit", "flush", "checkpoint", "cut"), (8, 2, 3, 1, 2))[0]
-        side, page = chance.randrange(2), chance.choice(PAGES)
+        what = rng.choices(("write", "commit", "flush", "checkpoint", "cut"), (8, 2, 3, 1, 2))[0]
+        side, page = rng.randrange(2), rng.choice(PAGES)
         other = notes.numbers.get(open_ones.get(1 - side, 0))
         if what == "write" and pager.values()[page - 1] != other:
             if side not in open_ones:
@@ -100,8 +100,8 @@ def trace_recoveries(seed: int) -> bytes:
         elif what == "checkpoint":
             pager.checkpoint()
             notes.emit("Checkpoint")
-        for _ in range(chance.randint(1, 2) if what == "cut" else 0):
+        for _ in range(rng.randint(1, 2) if what == "cut" else 0):
             pager.wal.write()
-            files, open_ones = files.after_power_cut(chance), {}
+            files, open_ones = files.after_power_cut(rng), {}
             pager = _Observed(files, notes)
     return b"".join(notes.lines)

@@ -37,7 +37,7 @@ class MemoryFiles:
         for name, content in contents.items():
             self.write(name, 0, content)
         self.operations = [*(each for each in self.operations if not isinstance(each, Mark)), Mark(0)]
-        self._settled = len(self.operations)
+        self._finalized = len(self.operations)
 
     @classmethod
     def of(cls, image: Image) -> "MemoryFiles":
@@ -91,25 +91,25 @@ class MemoryFiles:
         self.answers = count
         self.operations.append(Mark(count))
 
-    def after_power_cut(self, chance: random.Random) -> "MemoryFiles":
+    def after_power_cut(self, rng: random.Random) -> "MemoryFiles":
         """What is synced, and a random choice of the other changes, of which writes may be torn."""
         changes = [(at, each) for at, each in enumerate(self.operations) if not isinstance(each, Sync | Mark)]
         synced = {each.number: at for at, each in enumerate(self.operations) if isinstance(each, Sync)}
         left: list[Change] = []
         for at, change in changes:
             owner = change.number if isinstance(change, Write | Truncate) else ROOT
-            if at < max(self._settled, synced.get(owner, 0)) or chance.random() < 0.5:
+            if at < max(self._finalized, synced.get(owner, 0)) or rng.random() < 0.5:
                 left.append(change)
-            elif isinstance(change, Write) and chance.random() < 0.5:
+            elif isinstance(change, Write) and rng.random() < 0.5:
                 left.append(Write(change.number, change.offset, change.content[: len(change.content) // 2]))
         return MemoryFiles.of(Image().apply(left))
 
-    def rot(self, chance: random.Random) -> bool:
+    def rot(self, rng: random.Random) -> bool:
         """Flip one bit; False if there is none."""
         contents = [self._contents[name] for name in self.names() if self._contents[name]]
         if contents:
-            content = chance.choice(contents)
-            content[chance.randrange(len(content))] ^= 1 << chance.randrange(8)
+            content = rng.choice(contents)
+            content[rng.randrange(len(content))] ^= 1 << rng.randrange(8)
         return bool(contents)
 
     def _existing(self, name: str) -> bytearray:

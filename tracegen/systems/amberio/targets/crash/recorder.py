@@ -1,7 +1,7 @@
 """Records every call that changes a disk's storage, in order, including those of SQLite.
 
-It takes the place of `tracegen.backends.disk.backing_store` below the FUSE mount, and passes all calls on. A file or directory is
-identified by a number from its creation on, whatever its names are.
+It takes the place of `tracegen.backends.disk.backing_store` below the FUSE mount, and passes all calls on. A file or
+directory is identified by a number from its creation on, whatever its names are.
 """
 
 import errno

@@ -130,8 +130,10 @@ async def recorded_disk() -> AsyncIterator[tuple[Path, list[Operation]]]:
     """The mount point of a new disk, and a list that has the disk's operations once the context is left."""
     operations: list[Operation] = []
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
-        platter, mountpoint, log, file = (Path(name, each) for each in ("platter", "mount", "log", "operations"))
-        disk = MountedDisk("tracegen.systems.amberio.targets.crash.recording", platter, mountpoint, log, (str(file),))
+        backing_store, mountpoint, log, file = (Path(name, each) for each in ("platter", "mount", "log", "operations"))
+        disk = MountedDisk(
+            "tracegen.systems.amberio.targets.crash.recording", backing_store, mountpoint, log, (str(file),)
+        )
         await disk.mount()
         try:
             yield mountpoint, operations

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
-from impl.model import VIRGIN, Register
+from impl.model import UNPROMISED, Register
 from impl.storage.uses import Part
 from tracegen.systems.amberio.targets.crash.recorder import FAIL_SYNC, MARK
 
@@ -44,7 +44,7 @@ class Witness:
 
     def asks(self, path: str, register: Register) -> int:
         """A step that leads to this register was decided. Returns its number, for `answered`."""
-        states = self.asked.setdefault(path, [VIRGIN])
+        states = self.asked.setdefault(path, [UNPROMISED])
         states.append(register)
         return len(states) - 1
 
@@ -59,14 +59,14 @@ class Witness:
         bodies = self.archived.setdefault(key, [None])
         bodies.append(body)
         write = len(bodies) - 1
-        return lambda: self.record_answer(lambda owed: owed.writes.update({key: write}))
+        return lambda: self.record_response(lambda owed: owed.writes.update({key: write}))
 
     def begin(self) -> None:
         """Everything on the disk by now counts as durable: it was there before the workload."""
         self._is_begun = True
         self._mark()
 
-    def record_answer(self, answer: Callable[[Owed], object]) -> None:
+    def record_response(self, answer: Callable[[Owed], object]) -> None:
         """An answer was given; `answer` adds what is owed because of it."""
         self._answers.append(answer)
         if self._is_begun:
@@ -87,7 +87,7 @@ class Witness:
 
     def answered(self, path: str, step: int) -> None:
         """This step, and all before it, are durable."""
-        self.record_answer(lambda owed: owed.steps.update({path: max(step, owed.steps.get(path, 0))}))
+        self.record_response(lambda owed: owed.steps.update({path: max(step, owed.steps.get(path, 0))}))
 
     def owed(self, answers: int) -> Owed:
         """What must be durable after this many answers."""
@@ -104,4 +104,4 @@ class Witness:
         return register in self._states(path)[owed.steps.get(path, 0) :]
 
     def _states(self, path: str) -> Sequence[Register]:
-        return self.asked.get(path, [VIRGIN])
+        return self.asked.get(path, [UNPROMISED])

@@ -18,7 +18,7 @@ import msgspec
 from impl.cluster.registry.file import DirectoryFile
 from impl.environment import RealDisk
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, VIRGIN, Applied, Ballot, Head, PartRef, Register, slot_of
+from impl.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.protocol.acceptor import Step, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.engines import Opening, open_engine
@@ -77,12 +77,12 @@ class Store:
 class Workload:
     """A sequence of random steps, some of which contain concurrent operations."""
 
-    def __init__(self, directory: Path, witness: Witness, chance: Random, engine: str) -> None:
+    def __init__(self, directory: Path, witness: Witness, rng: Random, engine: str) -> None:
         self._engine = engine
         self._directory = directory
         self._open = partial(Store, directory, engine)
         self._witness = witness
-        self._chance = chance
+        self._rng = rng
         self._store: Store
         self._round = 1
 
@@ -97,16 +97,16 @@ class Workload:
         )
         if self._engine != "sqlite":  # there, removing a row is a write like any other
             kinds += (self._forget, self._forget)
-        for step in islice(cycle(self._chance.sample(kinds, len(kinds))), steps):
+        for step in islice(cycle(self._rng.sample(kinds, len(kinds))), steps):
             await step()
         await self._store.close()
 
     def _start(self) -> None:
         DirectoryFile(self._directory).create(CONFIGURATION)
-        self._witness.record_answer(lambda owed: setattr(owed, "is_configured", True))
+        self._witness.record_response(lambda owed: setattr(owed, "is_configured", True))
         self._store = self._open()
         incarnation = self._store.registers.incarnation
-        self._witness.record_answer(lambda owed: setattr(owed, "incarnation", incarnation))
+        self._witness.record_response(lambda owed: setattr(owed, "incarnation", incarnation))
 
     async def _restart(self) -> None:
         await self._store.close()
@@ -114,8 +114,8 @@ class Workload:
 
     async def _fail(self) -> None:
         """A sync fails, and the node restarts, as it should. What it then reads counts as acknowledged."""
-        is_commit = self._chance.random() < 0.5
-        self._witness.fail_sync(0 if is_commit else self._chance.randrange(4))
+        is_commit = self._rng.random() < 0.5
+        self._witness.fail_sync(0 if is_commit else self._rng.randrange(4))
         with suppress(AmberioError):
             await (self._write() if is_commit else self._store_body())
         self._witness.fail_sync(NEVER)
@@ -126,8 +126,8 @@ class Workload:
 
     async def _fail_to_name(self, *, restarts: bool) -> None:
         """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
-        slot = slot_of(self._chance.choice(PATHS))
-        first, second = (self._witness.asks_part(slot, self._chance.randbytes(100)) for _ in range(2))
+        slot = slot_of(self._rng.choice(PATHS))
+        first, second = (self._witness.asks_part(slot, self._rng.randbytes(100)) for _ in range(2))
         for _ in range(2):  # the first time that it reuses a part, the store syncs the directory anyway
             await self._put(first)
         self._witness.fail_sync(1)
@@ -141,33 +141,31 @@ class Workload:
     async def _write(self) -> None:
         """Several operations share a commit; some may be on the same path."""
         steps = []
-        for _ in range(self._chance.randint(1, 4)):
-            path = self._chance.choice(PATHS)
-            if self._chance.random() < 0.3:
+        for _ in range(self._rng.randint(1, 4)):
+            path = self._rng.choice(PATHS)
+            if self._rng.random() < 0.3:
                 steps.append(self._take(path, partial(on_prepare, request=Prepare(path, self._ballot()))))
             else:
-                steps.append(
-                    self._take(path, self._accept(path, bytes([self._round % 256]) * self._chance.choice(SIZES)))
-                )
+                steps.append(self._take(path, self._accept(path, bytes([self._round % 256]) * self._rng.choice(SIZES))))
         await _all(steps)
 
     async def _forget(self) -> None:
         """A register comes and goes, each time up to a checkpoint. Nothing is owed of it, but a store that opens."""
-        for step in (Step(Register(self._ballot()), True, None), Step(VIRGIN, True, None, forgets=True)):
+        for step in (Step(Register(self._ballot()), True, None), Step(UNPROMISED, True, None, forgets=True)):
             await self._store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
             await self._restart()
 
     async def _store_body(self) -> None:
         """Store the parts first, then the head that names them."""
-        path = self._chance.choice(PATHS)
-        contents = [self._chance.randbytes(self._chance.choice(SIZES)) for _ in range(self._chance.randint(1, 2))]
+        path = self._rng.choice(PATHS)
+        contents = [self._rng.randbytes(self._rng.choice(SIZES)) for _ in range(self._rng.randint(1, 2))]
         parts = [self._witness.asks_part(slot_of(path), content) for content in contents]
         await _all(map(self._put, parts))
         await self._take(path, self._accept(path, None, parts))
 
     async def _put(self, part: Part) -> None:
         await self._store.parts.put(*part, [self._witness.parts[part]])
-        self._witness.record_answer(lambda owed: owed.parts.add(part))
+        self._witness.record_response(lambda owed: owed.parts.add(part))
 
     async def _discard(self) -> None:
         """Delete a part that no head names any more."""
@@ -180,16 +178,16 @@ class Workload:
         unused = sorted(self._witness.parts.keys() - named)
         if unused:
             part = unused[0]
-            self._witness.record_answer(lambda owed: owed.parts.discard(part))
+            self._witness.record_response(lambda owed: owed.parts.discard(part))
             self._store.parts.uses.seen(set(), {part}, 0.0)
             await self._store.parts.discard(*part)
 
     async def _archive(self) -> None:
-        await write_some(self._directory.with_name(ARCHIVE), self._witness, self._chance)
+        await write_some(self._directory.with_name(ARCHIVE), self._witness, self._rng)
 
     async def _reserve(self) -> None:
         last = await self._store.registers.reserve_rounds(10) + 9
-        self._witness.record_answer(lambda owed: setattr(owed, "rounds", last))
+        self._witness.record_response(lambda owed: setattr(owed, "rounds", last))
 
     async def _take(self, path: str, decide: Decide) -> None:
         register = decide(self._witness.last_asked(path)).register

@@ -29,7 +29,7 @@ async def key_is_refused(site: Site) -> None:
     site.bodies["c"] = b"waits"
     await site.must(503, "PUT", "c", b"waits")
     await asyncio.sleep(A_WHILE_S)
-    expect("what is set aside", await _set_aside(site), ["a"])
+    expect("what is set aside", await _quarantined(site), ["a"])
     site.archive.faults.refuse = False
     site.archive.refused_keys.clear()
 
@@ -66,7 +66,7 @@ async def unshipped_body_is_lost(site: Site) -> None:
     site.lose_body("a")
     site.archive.faults.outage = None
     await until("nothing waits", lambda: not site.metric("unshipped"))
-    expect("what is set aside, and archived", (await _set_aside(site), [*site.archived()]), (["a"], ["b"]))
+    expect("what is set aside, and archived", (await _quarantined(site), [*site.archived()]), (["a"], ["b"]))
     await site.put("a")
 
 
@@ -217,7 +217,7 @@ async def shipment_takes_too_long(site: Site) -> None:
     site.archive.way("n1").faults.slow_s = 0.3
     site.bodies["a"] = b"slow"
     await site.must(503, "PUT", "a", b"slow")
-    expect("what is set aside", await _set_aside(site), [])
+    expect("what is set aside", await _quarantined(site), [])
     site.archive.way("n1").faults.slow_s = 0.0
 
 
@@ -244,19 +244,19 @@ async def _next_request(site: Site, operation: str) -> None:
     await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, AT_ONCE_S)
 
 
-async def _set_aside(site: Site) -> list[str]:
+async def _quarantined(site: Site) -> list[str]:
     return [each["path"] for each in (await site.json(STATE))["refused"]]
 
 
 THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)
 ONE: Final = ClusterShape(1, 1, 1, slots=2)
-BACK: Final = ArchiveShape("s3", "write_back", request_life_s=2.0)
+BACK: Final = ArchiveShape("s3", "write_back", request_lifetime_s=2.0)
 THROUGH: Final = replace(BACK, mode="write_through")
 IMPORTING: Final = replace(THROUGH, holds=len(OLD))
 EXISTING: Final = tuple(Existing(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
-    "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_life_s=900)),
+    "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),
     "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
     "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
     "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),
@@ -267,12 +267,14 @@ INCIDENTS: Final = {
     ),
     "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
     "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
-    "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),
+    "stopped-while-it-hangs": Incident(
+        stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
+    ),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
     "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"refused_again_s": 3600})),
     "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
-    "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_life_s=0.5)),
+    "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
     "index-has-gaps": Incident(index_has_gaps, ONE, BACK),
     "directory-is-changed": Incident(directory_is_changed, ONE, replace(BACK, kind="directory")),
 }

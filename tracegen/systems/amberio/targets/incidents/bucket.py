@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.drills.drill import xml
 from tracegen.systems.amberio.targets.incidents.site import LARGE, Site, expect, versioning
 from tracegen.systems.amberio.targets.incidents.version import (
@@ -51,7 +51,7 @@ class Bucket:
     def __init__(self, site: Site, imported: Mapping[str, bytes]) -> None:
         self.versions = {key: [Version(imported[key], PLAIN)] if key in imported else [] for key in KEYS}
         self._site = site
-        self._chance = site.chance
+        self._rng = site.rng
         self._versioning = ""
         self._uploads: list[_Upload] = []
         self._numbers = count()
@@ -62,18 +62,18 @@ class Bucket:
 
     async def put(self) -> None:
         """Write new bytes, or some that are there already."""
-        key, headers = self._chance.choice(KEYS), self._chance.choice(HEADERS)
+        key, headers = self._rng.choice(KEYS), self._rng.choice(HEADERS)
         known = [each.body or b"" for each in self.current().values() if ENCRYPTION not in headers]
-        body = self._chance.choice([self._body(), *known[:1]])
+        body = self._rng.choice([self._body(), *known[:1]])
         await self._write(400, "PUT", key, body, {**headers, CHECKSUM: checksum_of(b"other")})
-        tag = self._chance.choice(("", "first"))
+        tag = self._rng.choice(("", "first"))
         tagging = {"x-amz-tagging": f"tag={tag}"} if tag else {}
         answer = await self._write(200, "PUT", key, body, {**headers, **tagging, CHECKSUM: checksum_of(body)})
         self._add(key, Version(body, headers, tag, etag=etag_of(body), has_checksum=True), answer)
 
     async def put_natively(self) -> None:
         """The bucket's versioning holds for the native API, too."""
-        key, body = self._chance.choice(KEYS), self._body()
+        key, body = self._rng.choice(KEYS), self._body()
         named = {**PLAIN, WRITE_ID: f"w{next(self._numbers)}"}
         await self._site.must((200, 201), "PUT", f"{NAME}/{key}", body, **named)
         self._add(key, Version(body, PLAIN), await self._site.must(200, "HEAD", f"/{NAME}/{key}"))
@@ -81,10 +81,10 @@ class Bucket:
     async def copy(self) -> None:
         """Copy any version with its tags: to another key with its metadata, or to its own with new metadata."""
         for source, version in self._some_version():
-            key, named = self._chance.choice(KEYS), _copied(source, version)
+            key, named = self._rng.choice(KEYS), _copied(source, version)
             headers = {name: value for name, value in version.headers.items() if name != ENCRYPTION}
             if key == source:
-                headers = self._chance.choice(HEADERS)
+                headers = self._rng.choice(HEADERS)
                 named |= {**headers, "x-amz-metadata-directive": "REPLACE"}
             await self._write(412, "PUT", key, b"", {**named, "x-amz-copy-source-if-match": '"other"'})
             answer = await self._write(200, "PUT", key, b"", named)
@@ -101,8 +101,8 @@ class Bucket:
 
     async def delete(self) -> None:
         """Delete a key, which leaves a marker once there has been versioning."""
-        key = self._chance.choice(KEYS)
-        if key in self.current() and self._chance.choice((False, True)):
+        key = self._rng.choice(KEYS)
+        if key in self.current() and self._rng.choice((False, True)):
             await self._site.must(200, "DELETE", f"{NAME}/{key}", **{WRITE_ID: f"w{next(self._numbers)}"})
         elif version := self.current().get(key):
             for status, size_bytes in ((412, 1), (204, len(version.body or b""))):
@@ -114,7 +114,7 @@ class Bucket:
 
     async def delete_several(self) -> None:
         """Delete a key, and the two oldest versions of another, in one request."""
-        key, other = self._chance.sample(KEYS, 2)
+        key, other = self._rng.sample(KEYS, 2)
         named = [xml(Key=key), *(xml(Key=other, VersionId=each.id) for each in self.versions[other][:2])]
         body = xml(Delete="".join(xml(Object=each) for each in named)).encode()
         answer = await self._write(200, "POST", "?delete", body, {CHECKSUM: checksum_of(body)})
@@ -128,8 +128,8 @@ class Bucket:
 
     async def delete_version(self) -> None:
         """Delete a version or a marker for good."""
-        if own := self.versions[key := self._chance.choice(KEYS)]:
-            await self._write(204, "DELETE", f"{key}?versionId={own.pop(self._chance.randrange(len(own))).id}")
+        if own := self.versions[key := self._rng.choice(KEYS)]:
+            await self._write(204, "DELETE", f"{key}?versionId={own.pop(self._rng.randrange(len(own))).id}")
 
     async def switch_versioning(self) -> None:
         """Enable or suspend it."""
@@ -138,7 +138,7 @@ class Bucket:
 
     async def begin_upload(self) -> None:
         """Send a part, and perhaps copy one. The upload stays open."""
-        key, headers, body = self._chance.choice(KEYS), self._chance.choice(HEADERS), self._chance.randbytes(LARGE)
+        key, headers, body = self._rng.choice(KEYS), self._rng.choice(HEADERS), self._rng.randbytes(LARGE)
         (upload_id,) = texts(await self._write(200, "POST", f"{key}?uploads", b"", headers), "UploadId")
         self._uploads.append(upload := _Upload(key, f"{key}?uploadId={upload_id}", headers))
         upload.parts[2000] = (
@@ -227,7 +227,7 @@ class Bucket:
         pages = self._pages("?versions&max-keys=3", node, **markers)
         expect("the versions", [each async for page in pages for each in texts(page, "VersionId")], versions)
 
-    async def _pages(self, first: str, at: str = "", **markers: str) -> AsyncIterator[Answer]:
+    async def _pages(self, first: str, at: str = "", **markers: str) -> AsyncIterator[Response]:
         """`markers` are the parameters for the next page, each with the element that has its value."""
         after = ""
         for _ in range(PAGES_MAX):
@@ -238,10 +238,10 @@ class Bucket:
 
     async def _write(
         self, status: int, method: str, target: str, body: bytes = b"", headers: Mapping[str, str] | None = None
-    ) -> Answer:
+    ) -> Response:
         named = {**(headers or {}), "amz-sdk-invocation-id": f"w{next(self._numbers)}"}
         answer = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
-        if "upload" not in target and self._chance.random() < RETRIED_SHARE:
+        if "upload" not in target and self._rng.random() < RETRIED_SHARE:
             again = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
             expect(f"the version after a retry of {method} {target}", header(again, VERSION), header(answer, VERSION))
         return answer
@@ -253,7 +253,7 @@ class Bucket:
         else:
             self.versions[key] = []
 
-    def _add(self, key: str, version: Version, answer: Answer) -> None:
+    def _add(self, key: str, version: Version, answer: Response) -> None:
         etag = "" if ENCRYPTION in version.headers else version.etag
         version = replace(version, etag=etag, id=header(answer, VERSION) or NULL)
         expect(f"whether the new version of {key} has an id", version.id != NULL, self._versioning == "Enabled")
@@ -262,10 +262,10 @@ class Bucket:
     def _some_version(self) -> list[tuple[str, Version]]:
         """One that has a body, or none."""
         there = [(key, each) for key, own in self.versions.items() for each in own if each.body is not None]
-        return self._chance.sample(there, min(1, len(there)))
+        return self._rng.sample(there, min(1, len(there)))
 
     def _body(self) -> bytes:
-        return self._chance.randbytes(self._chance.choice(SIZES))
+        return self._rng.randbytes(self._rng.choice(SIZES))
 
 
 def _copied(key: str, version: Version) -> dict[str, str]:

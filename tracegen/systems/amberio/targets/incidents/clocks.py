@@ -3,7 +3,7 @@
 import asyncio
 from typing import Final
 
-from impl.cluster.clocks import READING_LIFE_S
+from impl.cluster.clocks import READING_LIFETIME_S
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.drills.drill import xml
 from tracegen.systems.amberio.drills.object_lock import DAY_MS
@@ -27,7 +27,7 @@ async def most_clocks_are_unknown(site: Site) -> None:
     """Nodes that hold a quorum of replicas, but not of clocks, neither start nor end a retention."""
     version, left = await _locked(site), site.running("n1").node.locate("locked/a")[1].nodes[:2]
     await site.stop(*(others := [node for node in site.cluster.nodes if node not in left]))
-    await asyncio.sleep(READING_LIFE_S + 1)
+    await asyncio.sleep(READING_LIFETIME_S + 1)
     for node in left:
         site.cluster.set_skew_ms(node, 2 * DAY_MS)
     await site.must(503, "PUT", "/locked/b", b"b", at=left[0])

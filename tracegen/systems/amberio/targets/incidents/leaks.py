@@ -53,8 +53,8 @@ async def _sizes_after(site: Site, prefix: str) -> Counter[str]:
 
 async def _use(site: Site, path: str) -> None:
     for method, target in (("PUT", path), ("GET", "/bucket?list-type=2"), ("PUT", f"/{path}"), ("GET", path)):
-        await asyncio.sleep(site.chance.uniform(0, A_WHILE_S / 3))
-        await site.ask(method, target, site.chance.randbytes(LARGE) if method == "PUT" else b"")
+        await asyncio.sleep(site.rng.uniform(0, A_WHILE_S / 3))
+        await site.ask(method, target, site.rng.randbytes(LARGE) if method == "PUT" else b"")
 
 
 def _sizes(root: object) -> Counter[str]:
@@ -83,6 +83,6 @@ INCIDENTS: Final = {
     "nothing-leaks": Incident(nothing_leaks, SHAPE),
     "nothing-leaks-with-stripes": Incident(nothing_leaks, replace(SHAPE, code="rs 2+1")),
     "nothing-leaks-with-an-archive": Incident(
-        nothing_leaks, SHAPE, ArchiveShape("s3", "write_back", evict_above_bytes=1, request_life_s=1.0)
+        nothing_leaks, SHAPE, ArchiveShape("s3", "write_back", evict_above_bytes=1, request_lifetime_s=1.0)
     ),
 }

@@ -1,4 +1,7 @@
-"""Incidents in which copies are spoilt, or every copy is lost (docs/internals/bit-rot.md, docs/operate/erasure-coding.md)."""
+"""Incidents in which copies are spoilt, or every copy is lost.
+
+See docs/internals/bit-rot.md, docs/operate/erasure-coding.md.
+"""
 
 import asyncio
 from dataclasses import replace
@@ -35,7 +38,7 @@ async def only_row_rots(site: Site) -> None:
 
 
 async def rot_after_the_factor_rose(site: Site) -> None:
-    """Once there are more copies, a list fails rather than leave out a rotten row."""
+    """Once there are more copies, a list fails rather than leave out a corrupt row."""
     await site.change("factor 3; settle")
     await site.stop("n3")
     await site.put("a")
@@ -51,7 +54,7 @@ async def only_database_is_damaged(site: Site) -> None:
     await site.put("a")
     await site.stop("n1")
     await site.cluster.copy_disk("n1")
-    await site.cluster.rot_rows("n1", "", "node_root")
+    await site.cluster.corrupt_table_rows("n1", "", "node_root")
     await site.must_not_start("n1", "backup")
     site.cluster.numbered_disks("n1")[1].put_back()
     await site.start("n1")
@@ -157,7 +160,7 @@ async def shards_are_misplaced(site: Site) -> None:
     for path in site.bodies:
         site.lose_body(path)
     for node, name, content in shards:
-        for other in site.chance.sample(nodes, site.chance.randint(1, 2)):
+        for other in site.rng.sample(nodes, site.rng.randint(1, 2)):
             site.cluster.disk(other).write_durably(Path(name.replace(f"/{node}/", f"/{other}/")), [content])
     await site.start(*nodes)
     await until("all stripes are spread", lambda: all(site.holders(path) == [*nodes] for path in site.bodies))

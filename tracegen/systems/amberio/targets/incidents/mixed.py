@@ -57,7 +57,7 @@ async def upload_is_left_open(site: Site) -> None:
     await site.must(200, "PUT", f"/{NAME}")
     for path in (f"{NAME}/{key}" for key in KEYS):
         upload = await begin_upload(site, path)
-        site.bodies[path] = body = site.chance.randbytes(LARGE)
+        site.bodies[path] = body = site.rng.randbytes(LARGE)
         await site.must(200, "PUT", f"{upload}&partNumber=1", body)
         await asyncio.sleep(2 * A_WHILE_S)
         expect("the copies of the part", len(site.holders(path)), 3)
@@ -69,7 +69,7 @@ async def uploads_outlive_a_disk(site: Site) -> None:
     """A new disk gets the parts of all open uploads, in however many slots."""
     await site.create(NAME)
     for path in (f"{NAME}/{number}" for number in range(8)):
-        site.bodies[path] = body = site.chance.randbytes(LARGE)
+        site.bodies[path] = body = site.rng.randbytes(LARGE)
         await site.must(200, "PUT", f"{await begin_upload(site, path)}&partNumber=1", body)
     await site.stop("n1")
     await site.cluster.lose_disk("n1")
@@ -84,7 +84,7 @@ class _Series:
     def __init__(self, site: Site) -> None:
         self.taken: list[str] = []
         self._site = site
-        self._chance = site.chance
+        self._rng = site.rng
         self._shape = site.cluster.operators.shape
         self._members = list(self._shape.founders)
         self._spares = list(self._shape.node_ids[len(self._members) :])
@@ -104,7 +104,7 @@ class _Series:
         )
         for _ in range(ROUNDS):
             await self._use()
-            await self._take(self._chance.choice((*incidents, self._new_node if self._spares else self._rest)))
+            await self._take(self._rng.choice((*incidents, self._new_node if self._spares else self._rest)))
         for step in (self._bucket.read_all, self._bucket.abort_upload, self._bucket.complete_all, self._rest):
             await self._take(step)
         await self._away_during(self._bucket.empty, partial(self._site.must, 204, "DELETE", f"/{NAME}"))
@@ -119,7 +119,7 @@ class _Series:
         often = bucket.put, bucket.put, bucket.put_natively, bucket.copy, bucket.tag, bucket.begin_upload, bucket.read
         less = bucket.switch_versioning, bucket.complete_upload, bucket.delete
         seldom = bucket.delete_version, bucket.delete_several, bucket.abort_upload
-        for step in self._chance.choices(3 * often + 2 * less + seldom, k=REQUESTS):
+        for step in self._rng.choices(3 * often + 2 * less + seldom, k=REQUESTS):
             await self._take(step)
 
     async def _rest(self) -> None:
@@ -132,7 +132,7 @@ class _Series:
         await self._away_during(self._use, self._bucket.list_all)
 
     async def _away_during(self, missed: Step, while_stale: Callable[[], Awaitable[object]]) -> None:
-        await self._site.stop(node := self._chance.choice(self._members))
+        await self._site.stop(node := self._rng.choice(self._members))
         await missed()
         await self._site.start(node, settle_s=0)
         await while_stale()
@@ -165,7 +165,7 @@ class _Series:
         """All bodies rot on one node, after it has verified some."""
         await self._bucket.read_all()
         await asyncio.sleep(A_WHILE_S)
-        disk = self._site.cluster.disk(self._chance.choice(self._members))
+        disk = self._site.cluster.disk(self._rng.choice(self._members))
         while disk.rot():
             pass
         await self._bucket.read_all()
@@ -173,7 +173,7 @@ class _Series:
 
     async def _new_node(self) -> None:
         """The node that it replaces dies during the move."""
-        old, new = self._members.pop(self._chance.randrange(len(self._members))), self._spares.pop()
+        old, new = self._members.pop(self._rng.randrange(len(self._members))), self._spares.pop()
         await self._site.change(f"limit 50000; replace {old} {new}; sleep 1.5")
         await self._site.cluster.kill(old)
         await self._site.cluster.lose_disk(old)
@@ -192,12 +192,12 @@ class _Series:
             is_imported = metadata.GENERATION not in about.metadata  # then its tags stay in the cluster
             return has_bytes and (has_tag or is_imported) and about.content_type == version.headers["content-type"]
 
-        is_shipped = not self._site.metric("unshipped") + self._site.metric("set_aside")
+        is_shipped = not self._site.metric("unshipped") + self._site.metric("quarantined")
         return held.keys() == current.keys() and all(is_held(*each) for each in current.items()) and is_shipped
 
 
 SHAPE: Final = ClusterShape(nodes=4, spares=1, slots=2, heal_every_s=3.0, parts_grace_s=4.0, tombstone_grace_s=6.0)
-EVICTING: Final = ArchiveShape("s3", "write_back", evict_above_bytes=1, request_life_s=2.0)
+EVICTING: Final = ArchiveShape("s3", "write_back", evict_above_bytes=1, request_lifetime_s=2.0)
 EXISTING: Final = tuple(Existing(f"{KEY_PREFIX}{NAME}/{key}", IMPORTED[key], PLAIN["content-type"]) for key in KEYS)
 SEEDS: Final = range(1, 7)
 INCIDENTS: Final = {

@@ -98,7 +98,7 @@ async def operators_race(site: Site) -> None:
 
     async def raise_weight(node: str) -> None:
         for weight in range(2, 31):
-            await asyncio.sleep(site.chance.uniform(0, 0.2))
+            await asyncio.sleep(site.rng.uniform(0, 0.2))
             await site.change(f"weight {node} {weight}")
 
     await site.change("pause")
@@ -112,7 +112,7 @@ async def operators_race(site: Site) -> None:
 
 
 async def row_rots_that_has_moved(site: Site) -> None:
-    """A rotten row of a slot that has moved away is dropped, not recovered."""
+    """A corrupt row of a slot that has moved away is dropped, not recovered."""
     await site.put(*PATHS, size_bytes=1)
     await site.stop("n3")
     await site.change("add n4, weight n3 0.01; settle")
@@ -160,7 +160,7 @@ async def founders_are_replaced(site: Site) -> None:
     await site.stop("n6")
     site.cluster.numbered_disks("n6")[1].put_back()
     await site.start("n6")
-    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.life > 1, True)
+    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.disk_generation > 1, True)
 
 
 async def write_quorum_is_raised(site: Site) -> None:

@@ -1,4 +1,7 @@
-"""Requests that no load sends: late retries in each kind of bucket, odd keys, limits, and forgeries (docs/reference/s3.md)."""
+"""Requests that no load sends: late retries in each kind of bucket, odd keys, limits, and forgeries.
+
+See docs/reference/s3.md.
+"""
 
 from email.utils import parsedate_to_datetime
 from functools import partial
@@ -34,9 +37,9 @@ async def retry_comes_late(site: Site) -> None:
         await site.create(bucket, **settings)
         await site.put(path := f"{bucket}/a", source := f"{bucket}/source", size_bytes=9)
         for method, target, body, headers in (
-            ("PUT", path, site.chance.randbytes(9), {WRITE_ID: next(ids)}),
+            ("PUT", path, site.rng.randbytes(9), {WRITE_ID: next(ids)}),
             ("DELETE", path, b"", {WRITE_ID: next(ids)}),
-            ("PUT", f"/{path}", site.chance.randbytes(9), {"amz-sdk-invocation-id": next(ids)}),
+            ("PUT", f"/{path}", site.rng.randbytes(9), {"amz-sdk-invocation-id": next(ids)}),
             ("PUT", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids), "x-amz-copy-source": f"/{source}"}),
             ("DELETE", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids)}),
         ):
@@ -118,7 +121,7 @@ async def limits_are_reached(site: Site) -> None:
 async def keys_are_odd(site: Site) -> None:
     """Every kind of list has keys in the order of their bytes, and goes on right after any of them."""
     await site.create("bucket")
-    for key in site.chance.sample(ODD_KEYS, len(ODD_KEYS)):
+    for key in site.rng.sample(ODD_KEYS, len(ODD_KEYS)):
         await site.must(200, "PUT", f"/bucket/{quote(key)}", key.encode())
     for query in ("list-type=2&start-after", "marker", "versions&key-marker"):
         expect(f"the keys by {query}", texts(await site.must(200, "GET", f"/bucket?{query}="), "Key"), [*ODD_KEYS])
@@ -139,8 +142,8 @@ async def expiry_is_announced(site: Site) -> None:
     written, read = await site.must(200, "PUT", "/bucket/a", b"a"), await site.must(200, "GET", "/bucket/a")
     for answer in (written, read):
         expires = parsedate_to_datetime(header(answer, b"x-amz-expiration").split('"')[1])
-        life = expires - parsedate_to_datetime(header(read, b"last-modified"))
-        expect("the days until it expires, and the hour", (life.days, expires.hour), (3, 0))
+        disk_generation = expires - parsedate_to_datetime(header(read, b"last-modified"))
+        expect("the days until it expires, and the hour", (disk_generation.days, expires.hour), (3, 0))
 
 
 async def replica_is_forged(site: Site) -> None:

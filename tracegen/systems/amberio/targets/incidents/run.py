@@ -8,7 +8,7 @@ from typing import Final
 
 from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import IN_MEMORY, RunPlaces
+from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
 from tracegen.systems.amberio.targets.incidents import (
@@ -43,9 +43,9 @@ def simulate(name: str, seed: int) -> list[str]:
         no_collection(),
         changed_limits(limits),
     ):
-        places = RunPlaces(Path(room))
-        cluster = SimCluster(incident.shape, places, loop, str(seed), archive=incident.archive, trace=False)
-        directory = Directory(places.archive, loop, seed) if incident.archive.kind == "directory" else None
+        run_paths = RunPaths(Path(room))
+        cluster = SimCluster(incident.shape, run_paths, loop, str(seed), archive=incident.archive, trace=False)
+        directory = Directory(run_paths.archive, loop, seed) if incident.archive.kind == "directory" else None
         for node in map(cluster.sim_node, cluster.nodes):
             node.is_guarded, node.directory = True, directory.access if directory else None
         try:

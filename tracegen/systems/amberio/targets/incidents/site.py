@@ -17,7 +17,7 @@ from impl.node.startup.opening import accept_copies
 from impl.node.startup.running import Running
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.drills.drill import xml
@@ -29,13 +29,13 @@ from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
 """The size of a body of one part."""
-PATIENCE_S: Final = 90.0
+TIMEOUT_S: Final = 90.0
 """Longer than any back-off, and than a node waits for the archive."""
 A_WHILE_S: Final = 8.0
 """Several passes of every background task: long enough for what must not happen."""
 LOOK_S: Final = 0.25
 AT_ONCE_S: Final = 0.002
-BROKEN: Final = Answer(0, {}, b"")
+BROKEN: Final = Response(0, {}, b"")
 """Stands for a connection that was refused, or broke."""
 
 Result = TypeVar("Result")
@@ -53,11 +53,11 @@ def expect(what: str, found: object, promised: object) -> None:
 
 async def until(what: str, holds: Callable[[], object], every_s: float = LOOK_S) -> None:
     """Raises Broken unless this comes true in time."""
-    for _ in range(int(PATIENCE_S / every_s)):
+    for _ in range(int(TIMEOUT_S / every_s)):
         if holds():
             return
         await asyncio.sleep(every_s)
-    raise Broken(f"it takes more than {PATIENCE_S:g} s until {what}")
+    raise Broken(f"it takes more than {TIMEOUT_S:g} s until {what}")
 
 
 def versioning(status: str) -> str:
@@ -72,25 +72,25 @@ class Site:
         self.cluster = cluster
         self.directory = directory
         self.bodies: dict[str, bytes | None] = {}
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
 
     # -- as a client
 
-    async def ask(self, method: str, target: str, body: bytes = b"", *, at: str = "", **headers: str) -> Answer:
+    async def ask(self, method: str, target: str, body: bytes = b"", *, at: str = "", **headers: str) -> Response:
         """Ask this node, or any that is ready. A target that is only a path is that blob of the native API."""
         await until("a node is ready", lambda: at or self.ready())
         named = [(name.replace("_", "-"), value) for name, value in headers.items()]
-        with closing(self.cluster.connection(at or self.chance.choice(self.ready()))) as connection:
+        with closing(self.cluster.connection(at or self.rng.choice(self.ready()))) as connection:
             try:
                 return await connection.request(
-                    method, target if target.startswith("/") else f"{BLOBS}/{target}", named, body, PATIENCE_S
+                    method, target if target.startswith("/") else f"{BLOBS}/{target}", named, body, TIMEOUT_S
                 )
             except (Lost, NotSent):
                 return BROKEN
 
     async def must(
         self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
-    ) -> Answer:
+    ) -> Response:
         """Like `ask`. The answer must have such a status, if need be after some that say to try again."""
         wanted = status if isinstance(status, tuple) else (status,)
         for _ in range(int(A_WHILE_S / LOOK_S)):
@@ -111,7 +111,7 @@ class Site:
     async def put(self, *paths: str, size_bytes: int = LARGE, at: str = "") -> None:
         """Write new bytes to each path, and leave all replicas the time to take them."""
         for path in paths:
-            self.bodies[path] = body = self.chance.randbytes(size_bytes)
+            self.bodies[path] = body = self.rng.randbytes(size_bytes)
             await self.must(201, "PUT", path, body, at=at)
         await asyncio.sleep(LOOK_S)
 
@@ -186,16 +186,16 @@ class Site:
         """Follow steps of `systems/amberio/drills/operators.py`."""
         for step in script.split(";"):
             try:
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     await self.cluster.operators.run(step.strip())
             except TimeoutError:
-                raise Broken(f"`{step.strip()}` does not end: {await self.cluster.operators.unsettled()}") from None
+                raise Broken(f"`{step.strip()}` does not end: {await self.cluster.operators.unfinalized()}") from None
 
     async def must_wait(self, reason: str) -> None:
         """A change of membership must stay unfinished, and its status come to say these words."""
         await asyncio.sleep(A_WHILE_S)
-        for _ in range(int(PATIENCE_S / LOOK_S)):
-            lines = await self.cluster.operators.unsettled()
+        for _ in range(int(TIMEOUT_S / LOOK_S)):
+            lines = await self.cluster.operators.unfinalized()
             if not lines or any(reason in line for line in lines):
                 break
             await asyncio.sleep(LOOK_S)

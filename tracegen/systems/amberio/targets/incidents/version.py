@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from xml.etree import ElementTree
 
-from tracegen.core.cluster import Answer
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.targets.incidents.site import LARGE, Site, expect
 from tracegen.systems.amberio.workload.shapes import header
 
@@ -62,7 +62,7 @@ def etag_of(body: bytes, parts: tuple[bytes, ...] = ()) -> str:
     return f'"{hashlib.md5(b"".join(hashlib.md5(part).digest() for part in parts)).hexdigest()}-{len(parts)}"'
 
 
-def texts(answer: Answer, name: str) -> list[str]:
+def texts(answer: Response, name: str) -> list[str]:
     """The text of each element of this name."""
     return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]
 
@@ -80,7 +80,7 @@ class Reading:
         self._path = path
         self._version = version
         self._body = version.body or b""
-        self._node = site.chance.choice(site.ready())
+        self._node = site.rng.choice(site.ready())
 
     async def run(self) -> None:
         """Ranges first, side by side, while the node may still have to fetch the body. Then all, and one more way."""
@@ -93,13 +93,13 @@ class Reading:
         self._expect("etag", version.etag and header(whole, b"etag"), version.etag)
         if (checksum := header(whole, CHECKSUM.encode())) or version.has_checksum:
             self._expect("checksum", checksum, checksum_of(body))
-        await self._site.chance.choice((self._conditionally, self._natively, self._by_parts))(whole)
+        await self._site.rng.choice((self._conditionally, self._natively, self._by_parts))(whole)
 
     async def _range(self, first: int) -> None:
-        last = first + self._site.chance.randrange(LARGE)
+        last = first + self._site.rng.randrange(LARGE)
         await self._get(206, self._body[first : last + 1], range=f"bytes={first}-{last}")
 
-    async def _conditionally(self, whole: Answer) -> None:
+    async def _conditionally(self, whole: Response) -> None:
         """RFC 9110, section 13.2.2: an entity tag counts for more than a date."""
         etag, modified = header(whole, b"etag"), header(whole, b"last-modified")
         await self._get(304, b"", if_modified_since=modified)
@@ -110,7 +110,7 @@ class Reading:
             await self._get(206, self._body[-3:], range="bytes=-3", if_range=etag)
             await self._get(200, self._body, range="bytes=-3", if_range='"other"')
 
-    async def _natively(self, whole: Answer) -> None:
+    async def _natively(self, whole: Response) -> None:
         target, first = f"{self._path}?version={self._version.id}", len(self._body) // 2
         answer = await self._site.must(200, "GET", target)
         self._expect(
@@ -120,14 +120,14 @@ class Reading:
             answer = await self._site.must(206, "GET", target, range=f"bytes={first}-")
             self._expect("second half", answer.body, self._body[first:])
 
-    async def _by_parts(self, whole: Answer) -> None:
+    async def _by_parts(self, whole: Response) -> None:
         answer = await self._get(200, None, "&attributes", x_amz_object_attributes="ObjectSize,ETag")
         found = texts(answer, "ObjectSize") + texts(answer, "ETag")
         self._expect("attributes", found, [str(len(self._body)), header(whole, b"etag").strip('"')])
         for number, part in enumerate(self._version.parts, start=1):
             await self._get(206, part, f"&partNumber={number}")
 
-    async def _get(self, status: int, body: bytes | None, query: str = "", **headers: str) -> Answer:
+    async def _get(self, status: int, body: bytes | None, query: str = "", **headers: str) -> Response:
         target = f"/{self._path}?versionId={self._version.id}{query}"
         answer = await self._site.must(status, "GET", target, at=self._node, **headers)
         if body is not None:

@@ -45,8 +45,8 @@ class LogTierDrill(LoggedBucketsDrill):
 
     def __init__(self, cluster: "SimCluster", seed: str, now_ms: Callable[[], int]) -> None:
         super().__init__(cluster, seed, now_ms)
-        self._log = SharedLog(cluster.loop, self.chance)
-        self._bucket = SimBucket(cluster.loop, self.chance)
+        self._log = SharedLog(cluster.loop, self.rng)
+        self._bucket = SimBucket(cluster.loop, self.rng)
         self._hot: dict[str, MemoryFiles] = {}
         for node in cluster.nodes:
             cluster.sim_node(node).log_tier = self._open
@@ -54,15 +54,15 @@ class LogTierDrill(LoggedBucketsDrill):
     async def _open(self, settings: Settings, node: str, locks: ExitStack) -> LogService:
         """A node finds its hot tier as a kill left it, as a power cut did, or not at all."""
         left = self._hot.get(node, MemoryFiles())
-        files = self._hot[node] = self.chance.choice((left, left.after_power_cut(self.chance), MemoryFiles()))
-        clock, random = self._cluster.sim_node(node).clock, SimRandom(self.chance)
+        files = self._hot[node] = self.rng.choice((left, left.after_power_cut(self.rng), MemoryFiles()))
+        clock, random = self._cluster.sim_node(node).clock, SimRandom(self.rng)
         archive = RemoteArchive(self._bucket.access(node), Limits(), clock, random)
         around = Surroundings(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
         return LogService(node, settings.log, around, settings.limits.object_bytes_max)
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
-        if self.chance.random() < FAULT_SHARE:
+        if self.rng.random() < FAULT_SHARE:
             await self._disturb_the_log()
         await super().story(number)
 
@@ -77,7 +77,7 @@ class LogTierDrill(LoggedBucketsDrill):
         return await super().outstanding() or ([] if marks.trimmed == marks.last else [f"the log stays at {marks}"])
 
     async def _disturb_the_log(self) -> None:
-        self._log.loss, self._log.cut_off = self.chance.choice(((0.3, set()), (0.0, {self._cluster.nodes[0]})))
+        self._log.loss, self._log.cut_off = self.rng.choice(((0.3, set()), (0.0, {self._cluster.nodes[0]})))
         await asyncio.sleep(FAULT_S)
         self._log.loss, self._log.cut_off = 0.0, set()
         self._log.cut_power()

@@ -13,19 +13,19 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, HistoryExpired, LogGap, OutcomeUnknown
+from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, HistoryExpired, LogGap, OutcomeUnknown
 from impl.logtier.service import LogService
 from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
 from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
-from tracegen.core.run_paths import RunPlaces
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.logs import quiet_logs
 from tracegen.systems.amberio.targets.log_tier.world import NODES, World
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"
 DURATION_S: Final = 40.0
 RECOVERY_S: Final = 120.0
-PATIENCE_S: Final = 4.0
+TIMEOUT_S: Final = 4.0
 PATHS: Final = tuple(f"bucket/{key}" for key in ("a", "a/b", "b", "c", "d", "é"))
 CLIENTS: Final = 4
 
@@ -40,24 +40,24 @@ class Outcome(msgspec.Struct, frozen=True):
     counts: dict[str, int]
 
 
-def simulate(seed: int, places: RunPlaces) -> Outcome:
+def simulate(seed: int, run_paths: RunPaths) -> Outcome:
     """Carry out a run, and write its directory. The same seed gives the same run."""
     quiet_logs()
     loop = SimLoop(DURATION_S + 3 * RECOVERY_S)
     world = World(loop, seed)
     with no_collection():
         try:
-            loop.run_until_complete(_Run(world).carry_out())
+            loop.run_until_complete(_Run(world).execute())
         except Stuck as error:
             world.truth.problems.append(str(error))
         problems, events = [*world.truth.problems, *loop.errors], b"".join(world.events)
         for owner in world.owners:
             owner.forget()
         loop.let_go()
-    places.make()
-    (places.root / "log.ndjson").write_bytes(events)
+    run_paths.make()
+    (run_paths.root / "log.ndjson").write_bytes(events)
     described = {"manifest": MANIFEST, "seed": seed, "traces_only": True, "problems": problems[:20]}
-    places.run.write_bytes(msgspec.json.encode(described))
+    run_paths.run.write_bytes(msgspec.json.encode(described))
     return Outcome(seed, problems[:20], dict(world.counts))
 
 
@@ -74,11 +74,11 @@ class _Run:
     def __init__(self, world: World) -> None:
         self._world = world
         self._truth = world.truth
-        self._chance = world.chance
+        self._rng = world.rng
         self._write_ids = itertools.count(1)
         self._failed: list[str] = []
 
-    async def carry_out(self) -> None:
+    async def execute(self) -> None:
         world = self._world
         for name in NODES:
             world.start(name)
@@ -87,8 +87,8 @@ class _Run:
             *(self._client() for _ in range(CLIENTS)),
             self._orchestrate(),
             self._strike((*of_nodes, world.pause, world.log_trimmed_early)),
-            self._strike((world.log_partitioned, world.log_loses_answers, world.log_restarted)),
-            self._strike((world.archive_down, world.archive_slow, world.archive_loses_answers)),
+            self._strike((world.log_partitioned, world.log_loses_responses, world.log_restarted)),
+            self._strike((world.archive_down, world.archive_slow, world.archive_loses_responses)),
         )
         if not self._truth.problems:
             await self._end()
@@ -103,17 +103,17 @@ class _Run:
         return self._world.loop.time() < DURATION_S and not self._truth.problems
 
     async def _strike(self, faults: Sequence[Callable[[str], Awaitable[None]]]) -> None:
-        rest_s = self._chance.choice((3.0, 12.0))
-        while await self._goes_on(self._chance.uniform(0, rest_s)):
-            fault = self._chance.choice(faults)
+        rest_s = self._rng.choice((3.0, 12.0))
+        while await self._goes_on(self._rng.uniform(0, rest_s)):
+            fault = self._rng.choice(faults)
             self._world.counts[f"× {fault.__name__}"] += 1
-            await fault(self._chance.choice(NODES))
+            await fault(self._rng.choice(NODES))
 
     async def _orchestrate(self) -> None:
         """Hold the LWM somewhere behind the clients, unless the shippers raise it."""
-        while not self._world.settings.releases and await self._goes_on(self._chance.random()):
+        while not self._world.settings.releases and await self._goes_on(self._rng.random()):
             applied = max(service.tier.hot.state.applied for _, service in self._world.nodes.values())
-            await self._world.release(max(0, applied - self._chance.randrange(5)))
+            await self._world.release(max(0, applied - self._rng.randrange(5)))
             self._truth.check_marks(await self._world.shared.marks())
 
     async def _client(self) -> None:
@@ -124,36 +124,36 @@ class _Run:
             "restores": self._restore,
             "rehydrations": self._rehydrate,
         }
-        while await self._goes_on(0.6 * self._chance.random() ** 2):
-            name = self._chance.choices(list(works), (20, 8, 8, 1, 1))[0]
-            if await self._at(self._chance.choice(NODES), works[name]):
+        while await self._goes_on(0.6 * self._rng.random() ** 2):
+            name = self._rng.choices(list(works), (20, 8, 8, 1, 1))[0]
+            if await self._at(self._rng.choice(NODES), works[name]):
                 self._world.counts[name] += 1
 
-    async def _at(self, name: str, work: Work, patience_s: float = PATIENCE_S) -> bool:
+    async def _at(self, name: str, work: Work, timeout_s: float = TIMEOUT_S) -> bool:
         """Do this on a node; False if it fails as it may."""
         if name not in self._world.nodes:
             return False
         owner, service = self._world.nodes[name]
 
         async def attempt() -> None:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 await work(service)
 
         task = self._world.shared.outside(attempt(), owner)
         ended = asyncio.Event()
         task.add_done_callback(lambda _: ended.set())
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(ended.wait(), 2 * patience_s)
+            await asyncio.wait_for(ended.wait(), 2 * timeout_s)
         if not task.done() or (error := task.exception()) is None:
             return task.done()
         is_excused = isinstance(error, LogGap) and self._truth.trimmed_by_hand > 0
-        is_fault = isinstance(error, BadBytes | ArchiveCorrupted | LogGap) and not is_excused
+        is_fault = isinstance(error, ChecksumMismatch | ArchiveCorrupted | LogGap) and not is_excused
         self._truth.require(isinstance(error, AmberioError | TimeoutError) and not is_fault, f"{name}: {error!r}")
         return False
 
     async def _end(self) -> None:
         world, truth = self._world, self._truth
-        await asyncio.sleep(3 * PATIENCE_S)  # for requests that are still on their way
+        await asyncio.sleep(3 * TIMEOUT_S)  # for requests that are still on their way
         await self._insist("catch up", NODES[0], self._read)
         await world.release(truth.last)
         for _ in range(int(RECOVERY_S)):
@@ -178,16 +178,16 @@ class _Run:
             self._truth.require(self._world.loop.time() < until_s, f"{name} cannot {what}, though all is healed")
 
     async def _write(self, service: LogService) -> None:
-        chance, truth, write_id = self._chance, self._truth, f"w{next(self._write_ids)}"
-        path, owed = chance.choice(PATHS), truth.answered
+        rng, truth, write_id = self._rng, self._truth, f"w{next(self._write_ids)}"
+        path, owed = rng.choice(PATHS), truth.answered
         known = truth.objects(owed).get(path)
-        condition = chance.choice((NO_CONDITION, Condition("etag_is", known.etag) if known else Condition("absent")))
-        if chance.random() < 0.3:
-            change = Change("delete", write_id, version=chance.choice(known.version_ids) if known else 0)
+        condition = rng.choice((NO_CONDITION, Condition("etag_is", known.etag) if known else Condition("absent")))
+        if rng.random() < 0.3:
+            change = Change("delete", write_id, version=rng.choice(known.version_ids) if known else 0)
         else:
-            content = chance.randbytes(chance.choice((20, 20, 900)))
+            content = rng.randbytes(rng.choice((20, 20, 900)))
             stored = await service.objects.store(_Body(content), 100)
-            etag, is_versioned = hashlib.sha256(content).hexdigest()[:16], chance.random() < 0.15
+            etag, is_versioned = hashlib.sha256(content).hexdigest()[:16], rng.random() < 0.15
             change = Change("put", write_id, condition, etag, len(content), "", 0, stored.body, stored.parts)
             change = msgspec.structs.replace(change, versioned=is_versioned)
         try:
@@ -202,7 +202,7 @@ class _Run:
 
     async def _read(self, service: LogService) -> None:
         owed = self._truth.answered
-        if service.is_follower and self._chance.random() < 0.5:
+        if service.is_follower and self._rng.random() < 0.5:
             at = await service.tier.at_least(owed, service.tier.settings.follower_lag_s)
             self._truth.require(at >= owed, f"a follower answers at {at}, and was asked for {owed}")
         else:
@@ -210,17 +210,17 @@ class _Run:
         await self._compare(service, at)
 
     async def _read_past(self, service: LogService) -> None:
-        at = self._chance.randint(max(0, self._truth.manifest.floor - 5), self._truth.answered)
+        at = self._rng.randint(max(0, self._truth.manifest.floor - 5), self._truth.answered)
         await service.tier.at_least(at)
         await self._compare(service, at)
 
     async def _restore(self, service: LogService) -> None:
         """One path; if nobody has written beside it, that must be as it was."""
-        truth, path = self._truth, self._chance.choice(PATHS[2:])
-        at, before = self._chance.randint(min(truth.manifest.floor, truth.answered), truth.answered), truth.last
+        truth, path = self._truth, self._rng.choice(PATHS[2:])
+        at, before = self._rng.randint(min(truth.manifest.floor, truth.answered), truth.answered), truth.last
         try:
             await service.objects.restore(path, at, None, is_dry_run=False)
-        except BadBytes:
+        except ChecksumMismatch:
             if at >= truth.manifest.floor:
                 raise
             return
@@ -239,7 +239,7 @@ class _Run:
         """Read and list at a sequence number. Only what the floor has passed may be refused."""
         objects, expected = service.objects, self._truth.objects(at)
         try:
-            for path in paths or (self._chance.choice(PATHS),):
+            for path in paths or (self._rng.choice(PATHS),):
                 head = await objects.head(path, at)
                 self._truth.require(_versions(head) == _versions(expected.get(path)), f"{path} is wrong at {at}")
                 if head is not None and head.parts:
@@ -247,13 +247,13 @@ class _Run:
                     self._truth.require(
                         hashlib.sha256(content).hexdigest()[:16] == head.etag, f"{path} has other bytes"
                     )
-            if paths or self._chance.random() < 0.3:
-                listed = objects.heads(self._chance.choice(("", "bucket/")), None, at, self._chance.choice((2, 99)))
+            if paths or self._rng.random() < 0.3:
+                listed = objects.heads(self._rng.choice(("", "bucket/")), None, at, self._rng.choice((2, 99)))
                 found = [(path, head) async for path, head in listed if head.version_ids]
                 self._truth.require(found == list(expected.items()), f"the list is wrong at {at}")
-        except (HistoryExpired, BadBytes):
+        except (HistoryExpired, ChecksumMismatch):
             if at >= self._truth.manifest.floor:
-                raise BadBytes(f"what was there at {at} is gone, though the floor is lower") from None
+                raise ChecksumMismatch(f"what was there at {at} is gone, though the floor is lower") from None
 
     def _told(self, seq: int, owed: int) -> None:
         self._truth.require(seq >= owed, f"an answer at {seq} came after one at {owed}")

@@ -18,7 +18,7 @@ FETCH_BYTES_MAX: Final = 3000
 LATE_S_MAX: Final = 3.0
 """How long a request whose answer is lost may be on its way."""
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class SharedLog:
@@ -27,17 +27,17 @@ class SharedLog:
     `on_append` gets each entry with its sequence number, and `on_trim` the marks after each trim.
     """
 
-    def __init__(self, loop: SimLoop, chance: random.Random) -> None:
+    def __init__(self, loop: SimLoop, rng: random.Random) -> None:
         self.cut_off: set[str] = set()
         self.loss = 0.0
         self.on_append: Callable[[int, bytes], None] = lambda seq, payload: None
         self.on_trim: Callable[[Marks], None] = lambda marks: None
         self._loop = loop
-        self._chance = chance
+        self._rng = rng
         self._files = MemoryFiles()
         self.log = FileLog(self._files, SimClock(loop), SEGMENT_BYTES)
 
-    def outside(self, work: Coroutine[Any, Any, Answer], owner: Owner | None = None) -> "asyncio.Task[Answer]":
+    def outside(self, work: Coroutine[Any, Any, T], owner: Owner | None = None) -> "asyncio.Task[T]":
         """Run this as a part of no node, or of another."""
         context = contextvars.Context()
         context.run(OWNER.set, owner)
@@ -53,28 +53,28 @@ class SharedLog:
 
         Calls that are under way find no room in the old files, as its thread does one thing at a time.
         """
-        old, self._files = self._files, self._files.after_power_cut(self._chance)
+        old, self._files = self._files, self._files.after_power_cut(self._rng)
         self.log, old.is_full = FileLog(self._files, SimClock(self._loop), SEGMENT_BYTES), True
         return Contents(self._files, SEGMENT_BYTES).marks.last
 
-    async def ask(self, node: str, call: Callable[[FileLog], Awaitable[Answer]]) -> Answer:
+    async def ask(self, node: str, call: Callable[[FileLog], Awaitable[T]]) -> T:
         """A request outlives its sender, and may arrive after that has given up."""
-        chance = self._chance
+        rng = self._rng
 
-        async def travel() -> Answer:
-            await asyncio.sleep(chance.uniform(0, LATE_S_MAX) if is_lost else 0.05 * chance.random() ** 4)
+        async def travel() -> T:
+            await asyncio.sleep(rng.uniform(0, LATE_S_MAX) if is_lost else 0.05 * rng.random() ** 4)
             return await call(self.log)
 
         if node in self.cut_off:
             await asyncio.sleep(0.1)
             raise LogUnavailable("the log cannot be reached")
-        is_lost = chance.random() < self.loss
+        is_lost = rng.random() < self.loss
         arrived = self.outside(travel())
         if is_lost:
-            await asyncio.sleep(chance.random())
+            await asyncio.sleep(rng.random())
             raise OutcomeUnknown("the log did not answer")
         answer = await asyncio.shield(arrived)
-        await asyncio.sleep(0.05 * chance.random() ** 4)
+        await asyncio.sleep(0.05 * rng.random() ** 4)
         return answer
 
 
@@ -120,5 +120,5 @@ class Link:
     async def close(self) -> None:
         return None
 
-    async def _ask(self, call: Callable[[FileLog], Awaitable[Answer]]) -> Answer:
+    async def _ask(self, call: Callable[[FileLog], Awaitable[T]]) -> T:
         return await self._shared.ask(self._node, call)

@@ -31,25 +31,25 @@ class World:
 
     def __init__(self, loop: SimLoop, seed: int) -> None:
         self.loop = loop
-        self.chance = chance = random.Random(f"{seed}/log-tier")
+        self.rng = rng = random.Random(f"{seed}/log-tier")
         self.truth = Truth()
         self.events: list[bytes] = []
         self.counts: Counter[str] = Counter()
         self.nodes: dict[str, tuple[Owner, LogService]] = {}
         self.owners: list[Owner] = []
-        self.bucket = SimBucket(loop, chance, NODES)
+        self.bucket = SimBucket(loop, rng, NODES)
         self.bucket.on_change = self._check_archive
         self._clock = SimClock(loop)
-        self.shared = shared = SharedLog(loop, chance)
+        self.shared = shared = SharedLog(loop, rng)
         shared.on_append, shared.on_trim = self.truth.appended, self.truth.check_marks
         self._disks = {name: MemoryFiles() for name in NODES}
-        pick = chance.choice
+        pick = rng.choice
         self.settings = LogSettings(
             timeout_s=1.0,
             bytes_max=pick((15_000, 10**6)),
             followers=pick(((), ("n3",))),
             follower_lag_s=1.0,
-            releases=chance.random() < 0.7,
+            releases=rng.random() < 0.7,
             lease_s=pick((0.6, 2.0)),
             ship_every_s=pick((0.25, 1.5)),
             segment_bytes=pick((500, 3000)),
@@ -62,7 +62,7 @@ class World:
             wal=WalSettings(pick(("none", "fsync")), pick((2000, 20_000))),
         )
         self._sizes = Sizes(1024, 2, pick((300, 4000)), pick((0, 10**5)), pick((1000, 10**5)), part_bytes=400)
-        loop.latency = lambda owner: 0.0 if owner is None else 0.02 * chance.random() ** 6
+        loop.latency = lambda owner: 0.0 if owner is None else 0.02 * rng.random() ** 6
 
     def start(self, name: str) -> None:
         archive = RemoteArchive(
@@ -109,13 +109,13 @@ class World:
         await self._down(name)
 
     async def power_cut(self, name: str) -> None:
-        await self._down(name, lambda disk: disk.after_power_cut(self.chance))
+        await self._down(name, lambda disk: disk.after_power_cut(self.rng))
 
     async def disk_lost(self, name: str) -> None:
         await self._down(name, lambda disk: MemoryFiles())
 
     async def bit_rot(self, name: str) -> None:
-        self._disks[name].rot(self.chance)
+        self._disks[name].rot(self.rng)
         await self._down(name)
 
     async def disk_full(self, name: str) -> None:
@@ -153,11 +153,11 @@ class World:
     # -- faults of the log and the archive
 
     async def log_partitioned(self, name: str) -> None:
-        self.shared.cut_off = set(self.chance.choice(((name,), NODES)))
+        self.shared.cut_off = set(self.rng.choice(((name,), NODES)))
         await self._hold()
         self.shared.cut_off = set()
 
-    async def log_loses_answers(self, name: str) -> None:
+    async def log_loses_responses(self, name: str) -> None:
         self.shared.loss = 0.3
         await self._hold()
         self.shared.loss = 0.0
@@ -166,12 +166,12 @@ class World:
         self.truth.require(self.shared.cut_power() >= self.truth.last, "the log has lost entries")
 
     async def archive_down(self, name: str) -> None:
-        await self._archive(Faults(outage=self.chance.choice(("refuses", "silent"))))
+        await self._archive(Faults(outage=self.rng.choice(("refuses", "silent"))))
 
     async def archive_slow(self, name: str) -> None:
         await self._archive(Faults(slow_s=3.0))
 
-    async def archive_loses_answers(self, name: str) -> None:
+    async def archive_loses_responses(self, name: str) -> None:
         await self._archive(Faults(lose=0.3, fail=0.4))
 
     async def _archive(self, faults: Faults) -> None:
@@ -186,10 +186,10 @@ class World:
         self.start(name)
 
     async def _hold(self) -> None:
-        await asyncio.sleep(self.chance.uniform(0.1, HOLD_S_MAX))
+        await asyncio.sleep(self.rng.uniform(0.1, HOLD_S_MAX))
 
     def _random(self) -> SimRandom:
-        return SimRandom(self.chance)
+        return SimRandom(self.rng)
 
     def _check_archive(self) -> None:
         stored = self.bucket.objects()

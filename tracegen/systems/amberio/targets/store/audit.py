@@ -27,11 +27,11 @@ SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
 """A quarter of the reserve, which is an eighth of the disk."""
 
 
-async def audit(process: Process, cache_bytes: int, chance: random.Random) -> None:
-    """No row may be rotten. Disks that are out of service must refuse, and the others go on."""
+async def audit(process: Process, cache_bytes: int, rng: random.Random) -> None:
+    """No row may be corrupt. Disks that are out of service must refuse, and the others go on."""
     model, is_whole = process.model, len(process.serving) == len(process.each)
     rows = {path: row for path, row in model.rows.items() if process.directory_of(path) in process.serving}
-    queries = _queries(process, rows, chance)
+    queries = _queries(process, rows, rng)
     fresh = await queries.fresh_deletions()
     deleted = {(path, row.accepted) for path, row in rows.items() if deletion_of(row)}
     is_right = deleted - model.perhaps_agreed <= set(fresh.items()) <= deleted - model.agreed
@@ -50,15 +50,15 @@ async def audit(process: Process, cache_bytes: int, chance: random.Random) -> No
     model.counts["audits"] += 1
 
 
-async def audit_beside_rot(process: Process, chance: random.Random) -> None:
+async def audit_beside_rot(process: Process, rng: random.Random) -> None:
     """A page that lacks a path says that there is none, so it is complete or refused. The only copy lists the rest."""
     model, is_only_copy = process.model, process.each[process.serving[0]].is_only_copy
-    queries = _queries(process, model.rows, chance)
+    queries = _queries(process, model.rows, rng)
     fresh = await queries.fresh_deletions()
-    for answers in (queries.scans(fresh, model.rotten if is_only_copy else ()), queries.lookups()):
+    for answers in (queries.scans(fresh, model.corrupt if is_only_copy else ()), queries.lookups()):
         try:
             async for query, found, owed in answers:
-                model.expect_equal(f"{query}, beside rotten rows", found, owed)
+                model.expect_equal(f"{query}, beside corrupt rows", found, owed)
         except NotReady as error:
             process.explain(error)
     if is_only_copy:
@@ -76,8 +76,8 @@ def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: boo
         process.model.expect(not any(disk.files("/files/journal/")), "the journal of an idle disk is not empty")
 
 
-def _queries(process: Process, rows: dict[str, Register], chance: random.Random) -> QueryAudit:
-    return QueryAudit(process.store, [Row(path, process.model.slot_of(path), rows[path]) for path in rows], chance)
+def _queries(process: Process, rows: dict[str, Register], rng: random.Random) -> QueryAudit:
+    return QueryAudit(process.store, [Row(path, process.model.slot_of(path), rows[path]) for path in rows], rng)
 
 
 def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int) -> None:
@@ -90,11 +90,11 @@ def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int)
     }
     model.expect_equal("the digests of slots", store.digests.all(), {slot: at for slot, at in digests.items() if at})
     heads = [row.head for path, row in model.rows.items() if row.waits_for_archive(path.startswith(TIERED))]
-    refused = sum(row.set_aside is not None for row in model.rows.values())
+    refused = sum(row.quarantined is not None for row in model.rows.values())
     owed = len(heads), sum(head.size_bytes for head in heads if head), refused
     backlog = store.backlog
-    if not process.failing:  # a rotten row on a disk that fails may never be counted again
-        model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), owed)
+    if not process.failing:  # a corrupt row on a disk that fails may never be counted again
+        model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), owed)
     model.expect(backlog.grew.is_set() or not heads, "registers wait for the archive, and the shipper is not woken")
     model.expect(not any(map(store.is_changing, PATHS)), "a register is changing in a store at rest")
     for directory in process.serving:

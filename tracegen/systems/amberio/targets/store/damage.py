@@ -22,56 +22,56 @@ from tracegen.systems.amberio.targets.store.model import PATHS, Model
 COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
 COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
 """Columns that only save work: nothing is lost with them."""
-INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unsettled", "set_aside")
-SMALL_TABLES: Final = ("node", "floors", "lives", "behind", "disks", "events")
+INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unsettled", "quarantined")
+SMALL_TABLES: Final = ("node", "floors", "disk_generations", "behind", "disks", "events")
 
 
-def rot_rows(machine: Machine, process: Process, chance: random.Random) -> None:
+def corrupt_table_rows(machine: Machine, process: Process, rng: random.Random) -> None:
     """Flip a bit in a few rows that are intact. Call it at rest."""
     model = process.model
-    intact = [path for path in model.rows if path not in model.rotten]
-    for path in chance.sample(intact, min(len(intact), 3)):
+    intact = [path for path in model.rows if path not in model.corrupt]
+    for path in rng.sample(intact, min(len(intact), 3)):
         directory = process.directory_of(path)
         engine, disk = process.each[directory].engine, machine.disks[directory]
         if isinstance(engine, Sqlite):
-            is_lost = _rot_column(engine, path, chance)
+            is_lost = _rot_column(engine, path, rng)
         elif is_lost := disk.exists(name := f"{engine.place}/records/{name_of(REGISTERS + path)}"):
             file = disk.open(name)
-            file.content[:], file.is_unreadable = flipped(bytes(file.content), chance), chance.random() < 0.3
+            file.content[:], file.is_unreadable = flipped(bytes(file.content), rng), rng.random() < 0.3
         if is_lost:
-            model.rotten.add(path)
+            model.corrupt.add(path)
             model.agreed.discard((path, model.rows[path].accepted))
-            model.counts["rotten rows"] += 1
+            model.counts["corrupt rows"] += 1
 
 
-def _rot_column(engine: Sqlite, path: str, chance: random.Random) -> bool:
+def _rot_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
     """Is the register lost with it?"""
-    column = chance.choice(COLUMNS + COPIES)
+    column = rng.choice(COLUMNS + COPIES)
     ((found,),) = engine.connection.execute(f"SELECT {column} FROM registers WHERE path = ?", (path,))
     if found:
-        rotten = found ^ 1 if isinstance(found, int) else flipped(found, chance)
-        engine.connection.execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (rotten, path))
+        corrupt = found ^ 1 if isinstance(found, int) else flipped(found, rng)
+        engine.connection.execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (corrupt, path))
     return bool(found) and column in COLUMNS
 
 
-def rot_page(machine: Machine, process: Process, chance: random.Random) -> None:
+def rot_page(machine: Machine, process: Process, rng: random.Random) -> None:
     """The first page of an index rots, which loses nothing, or that of the registers. Call it at rest."""
-    model, directory = process.model, chance.choice(list(process.each))
+    model, directory = process.model, rng.choice(list(process.each))
     if not isinstance(engine := process.each[directory].engine, Sqlite):
         return
     engine.free_space()  # the log may have the page, too
-    table = chance.choice(("registers", chance.choice(INDEXES)))
+    table = rng.choice(("registers", rng.choice(INDEXES)))
     machine.disks[directory].rot_page(engine.place, page_of(engine.connection, table))
-    model.has_rotten_page = True
+    model.has_corrupt_page = True
     if table == "registers":
-        model.rotten |= {path for path in PATHS if process.directory_of(path) == directory}
-        model.agreed = {(path, ballot) for path, ballot in model.agreed if path not in model.rotten}
-    model.counts["rotten pages"] += 1
+        model.corrupt |= {path for path in PATHS if process.directory_of(path) == directory}
+        model.agreed = {(path, ballot) for path, ballot in model.agreed if path not in model.corrupt}
+    model.counts["corrupt pages"] += 1
 
 
-def try_wrong_disks(machine: Machine, model: Model, chance: random.Random) -> None:
+def try_wrong_disks(machine: Machine, model: Model, rng: random.Random) -> None:
     """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
-    what, setup = chance.choice(list(_wrong_setups(machine)))
+    what, setup = rng.choice(list(_wrong_setups(machine)))
     with suppress(ConfigError), ExitStack() as undo:
         machine.join(setup, machine.open(setup, Budget(0), undo))
         model.found.append(f"the store starts with {what}")
@@ -96,9 +96,9 @@ def _wrong_setups(machine: Machine) -> Iterator[tuple[str, Setup]]:
         yield "a disk that was replaced", exchanging(machine.retired[1], machine.retired[0])
 
 
-def try_damaged_table(machine: Machine, model: Model, chance: random.Random) -> None:
+def try_damaged_table(machine: Machine, model: Model, rng: random.Random) -> None:
     """A page of one of SQLite's small tables rots, on a copy of a disk. Nobody knows then what is missing."""
-    directory, table = machine.new_disk(like=chance.choice(list(machine.setup.weights))), chance.choice(SMALL_TABLES)
+    directory, table = machine.new_disk(like=rng.choice(list(machine.setup.weights))), rng.choice(SMALL_TABLES)
     setup, disk = Setup("sqlite", {directory: 1.0}), machine.disks[directory]
     with closing(Sqlite(directory / DATABASE, vfs=disk.vfs)) as engine:
         page = page_of(engine.connection, table)
@@ -106,10 +106,10 @@ def try_damaged_table(machine: Machine, model: Model, chance: random.Random) -> 
     with suppress(Damaged), ExitStack() as undo:
         machine.open(setup, Budget(0), undo)
         model.found.append(f"the store opens, though its table {table} has rotted")
-    _set_aside(machine, model, setup)
+    _quarantined(machine, model, setup)
 
 
-def _set_aside(machine: Machine, model: Model, setup: Setup) -> None:
+def _quarantined(machine: Machine, model: Model, setup: Setup) -> None:
     """What a node does with a damaged disk; it then begins as on an empty one."""
     (directory,) = setup.weights
     kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
@@ -120,19 +120,17 @@ def _set_aside(machine: Machine, model: Model, setup: Setup) -> None:
     model.counts["damaged disks"] += 1
 
 
-def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, bytes], chance: random.Random) -> None:
+def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, bytes], rng: random.Random) -> None:
     """A file of the engine `files` rots, vanishes, or goes back to its `earlier` content, on a copy of a disk.
 
     The engine must then refuse to open, or have what it had, but for rows that it knows to be lost.
     """
-    directory = chance.choice(list(machine.setup.weights))
+    directory = rng.choice(list(machine.setup.weights))
     files = dict(machine.disks[directory].files("/files/"))
     journal = [name for name in sorted(files) if "/journal/" in name]
-    name = chance.choice(
-        [name for name in sorted(files) if name not in journal[-1:]]
-    )  # the last one may never have been
-    how, content = chance.choice(
-        [("rotten", flipped(files[name], chance)), ("missing", None), ("older", earlier.get(name, files[name]))]
+    name = rng.choice([name for name in sorted(files) if name not in journal[-1:]])  # the last one may never have been
+    how, content = rng.choice(
+        [("corrupt", flipped(files[name], rng)), ("missing", None), ("older", earlier.get(name, files[name]))]
     )
     whole, damaged = machine.new_disk(like=directory), machine.new_disk(like=directory)
     file = Path(name.replace(str(directory), str(damaged)))
@@ -146,7 +144,7 @@ def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, byte
         lost = [key for key, value in found.items() if value is None]
         model.expect(len(lost) <= 1, f"{lost} are lost with one file")
         model.expect_equal(f"what is read when {name} is {how}", found, owed | dict.fromkeys(owed.keys() & lost))
-    _set_aside(machine, model, Setup("files", {damaged: 1.0}))
+    _quarantined(machine, model, Setup("files", {damaged: 1.0}))
 
 
 def _contents(machine: Machine, directory: Path) -> dict[str, object]:

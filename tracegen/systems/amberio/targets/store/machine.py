@@ -83,7 +83,7 @@ class Process:
             DiskFull: disks & self.full,
             DiskFailed: disks & self.failing,
             InternalError: disks & self.failing,
-            NotReady: self.model.rotten if path is None else path in self.model.rotten,
+            NotReady: self.model.corrupt if path is None else path in self.model.corrupt,
         }
         is_explained = any(isinstance(error, kind) and cause for kind, cause in causes.items())
         self.model.expect(is_explained, f"no fault explains {error!r}")
@@ -101,28 +101,28 @@ class Process:
 class Machine:
     """The hardware, which outlives its processes. `retired` has the disk that was replaced last, and its successor."""
 
-    def __init__(self, chance: random.Random, model: Model, may_shed: bool) -> None:
+    def __init__(self, rng: random.Random, model: Model, may_shed: bool) -> None:
         self.disks: dict[Path, SimDisk] = {}
         self.spaces: dict[Path, SimSpace] = {}
         self.retired: tuple[Path, Path] | None = None
-        self.cache_bytes = chance.choice(CACHE_BYTES)
-        self.is_only_copy = chance.random() < 0.3
-        self._chance = chance
+        self.cache_bytes = rng.choice(CACHE_BYTES)
+        self.is_only_copy = rng.random() < 0.3
+        self._rng = rng
         self._model = model
         self._may_shed = may_shed
         self._names = count(1)
         self._slots: dict[Path, list[int]] = {}
         self._empty: set[Path] = set()
         self._traces: dict[int, Trace] = {}
-        self._life = self._restored = 0
-        engine = chance.choice(ENGINES)
-        disks = 1 if engine == "memory" else chance.randint(1, 3)
-        self.setup = Setup(engine, {self.new_disk(): chance.choice((1.0, 2.0)) for _ in range(disks)})
+        self._disk_generation = self._restored = 0
+        engine = rng.choice(ENGINES)
+        disks = 1 if engine == "memory" else rng.randint(1, 3)
+        self.setup = Setup(engine, {self.new_disk(): rng.choice((1.0, 2.0)) for _ in range(disks)})
 
     def new_disk(self, like: Path | None = None) -> Path:
         """The directory of a further disk, which is empty, or has a copy of another."""
         directory = Path(f"/simulated/disk-{next(self._names)}")
-        disk = self.disks[directory] = SimDisk(directory.name, self._chance)
+        disk = self.disks[directory] = SimDisk(directory.name, self._rng)
         disk.reuses_space = True
         self.spaces[directory] = SimSpace(disk)
         for name, content in self.disks[like].files() if like else ():
@@ -141,7 +141,7 @@ class Machine:
     def shuffle(self) -> None:
         """List the disks in another order."""
         weights = list(self.setup.weights.items())
-        self.setup = Setup(self.setup.engine, dict(self._chance.sample(weights, len(weights))))
+        self.setup = Setup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
 
     def open(self, setup: Setup, budget: Budget, undo: ExitStack) -> dict[Path, RegisterStore]:
         """The store of each disk; `undo` abandons them. Raises AmberioError."""
@@ -163,13 +163,15 @@ class Machine:
         """Declare the disks restored, as `--restored` does."""
         with ExitStack() as undo:
             store, _ = self.join(self.setup, self.open(self.setup, Budget(0), undo))
-            self._life = self._restored = store.life + 1
-            store.be_restored(self._life)
-            self._model.expect(store.is_restored and store.life == self._life, "a restore does not begin a life")
+            self._disk_generation = self._restored = store.disk_generation + 1
+            store.be_restored(self._disk_generation)
+            self._model.expect(
+                store.is_restored and store.disk_generation == self._disk_generation, "a restore does not begin a life"
+            )
         for node in OTHERS:
-            self._model.numbers.forget(("life", node))
+            self._model.numbers.forget(("disk_generation", node))
             self._model.numbers.forget(("mark", node))
-        self._model.numbers.acknowledge(self.setup.weights, "mark", first_mark(self._life))
+        self._model.numbers.acknowledge(self.setup.weights, "mark", first_mark(self._disk_generation))
 
     async def start(self, commits_max: int | None = None) -> Process:
         """Raises AmberioError; Killed if the start needs more commits than this."""
@@ -185,7 +187,7 @@ class Machine:
             each = self.open(self.setup, budget, undo)
             with _killed_after(commits_max, [store.engine for store in each.values()]):
                 store, directories = self.join(self.setup, each)
-                self._begin_life(store, each, directories)
+                self._begin_disk_generation(store, each, directories)
                 trace = self._begin_trace(store, each)
             for directory, reserve in reserves.items():
                 each[directory].reserve = reserve
@@ -194,23 +196,25 @@ class Machine:
         self._check_start(store, directories)
         room = Room({each[directory].disk: reserve for directory, reserve in reserves.items()})
         await room.look()
-        disks = SimDisks({directory: self.disks[directory] for directory in each}, self._chance)
+        disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)
-        full = {directory for directory in each if self.disks[directory].room_bytes is not None}
+        full = {directory for directory in each if self.disks[directory].free_bytes is not None}
         return Process(store, each, directories, trace, room, budget, bodies, self._model, self._may_shed, full)
 
-    def _begin_life(self, store: Store, each: Mapping[Path, RegisterStore], directories: Sequence[Path]) -> None:
+    def _begin_disk_generation(
+        self, store: Store, each: Mapping[Path, RegisterStore], directories: Sequence[Path]
+    ) -> None:
         if store.is_initialised:
             return
         lost = [slot for slot in range(len(directories)) if store.is_lost(slot)]
         if not self._traces:
-            self._life, lost = FIRST, []
+            self._disk_generation, lost = FIRST, []
         else:
             self._model.expect(self._empty, "the store has forgotten its life")
-            self._life += 1
+            self._disk_generation += 1
         empty = [directory for directory, its in each.items() if not its.is_initialised]
-        store.initialise(self._life, lost)
-        self._model.numbers.acknowledge(empty, "mark", first_mark(self._life))
+        store.initialise(self._disk_generation, lost)
+        self._model.numbers.acknowledge(empty, "mark", first_mark(self._disk_generation))
 
     def _begin_trace(self, store: Store, each: Mapping[Path, RegisterStore]) -> Trace:
         kept = {its.disk for directory, its in each.items() if directory in self._slots}
@@ -219,7 +223,7 @@ class Machine:
         self._model.restart(new)
         store.begin()
         self._model.in_doubt.clear()
-        least = next_incarnation(max(self._traces, default=0) if kept else 0, self._life)
+        least = next_incarnation(max(self._traces, default=0) if kept else 0, self._disk_generation)
         self._model.expect(store.incarnation >= least, f"a start has the number {store.incarnation}, below {least}")
         self._traces[store.incarnation] = Trace(store, self._model)
         return self._traces[store.incarnation]
@@ -228,7 +232,9 @@ class Machine:
         slots = {at: [slot for slot, its in enumerate(directories) if its == at] for at in self.setup.weights}
         self._model.expect_equal("the slots of its disks", {at: slots[at] for at in self._slots}, self._slots)
         self._model.expect_equal(
-            "its life", (store.life, store.is_restored), (self._life, self._life == self._restored)
+            "its life",
+            (store.disk_generation, store.is_restored),
+            (self._disk_generation, self._disk_generation == self._restored),
         )
         self._model.expect(store.is_initialised, "a disk does not know the life that the node has begun")
         self._slots, self._empty = slots, set()

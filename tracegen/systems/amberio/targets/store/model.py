@@ -86,9 +86,9 @@ class Model:
         self.numbers = Numbers()
         self.agreed: set[tuple[str, Ballot]] = set()
         self.perhaps_agreed: set[tuple[str, Ballot]] = set()
-        self.rotten: set[str] = set()
+        self.corrupt: set[str] = set()
         """The paths whose rows were damaged, and not written since."""
-        self.has_rotten_page = False
+        self.has_corrupt_page = False
         self.in_doubt: dict[bytes, Job | dict[int, Register]] = {}
         """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
         self._forgotten: set[str] = set()
@@ -131,8 +131,8 @@ class Model:
         if not step.taken:
             return
         rows.append(None if step.forgets else step.register)
-        if not self.has_rotten_page:
-            self.rotten.discard(path)
+        if not self.has_corrupt_page:
+            self.corrupt.discard(path)
         if step.forgets:
             slot = self.slot_of(path)
             self._forgotten.add(path)
@@ -179,4 +179,4 @@ class Model:
             self.least_floors[slot] = self.most_floors[slot] = Floor()
             for path in (path for path in PATHS if self.slot_of(path) == slot):
                 self.history[path].append(None)
-                self.rotten.discard(path)
+                self.corrupt.discard(path)

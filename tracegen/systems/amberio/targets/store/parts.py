@@ -8,22 +8,22 @@ from pathlib import Path
 from typing import Any, Final, Literal, cast
 
 from impl.environment import Disk
-from impl.errors import AmberioError, BadBytes, DigestMismatch, NeverWritten
-from impl.storage.layout import Dealt
+from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, NeverWritten
+from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.uses import Part
 from tracegen.systems.amberio.targets.store.machine import Machine, Process
 
 SIZES: Final = (1, 2500, 3000, 5000)
-State = Literal["missing", "whole", "rotten", "unreadable"]
-ERRORS: Final[dict[State, type[AmberioError]]] = {"missing": NeverWritten, "rotten": BadBytes}
+State = Literal["missing", "whole", "corrupt", "unreadable"]
+ERRORS: Final[dict[State, type[AmberioError]]] = {"missing": NeverWritten, "corrupt": ChecksumMismatch}
 
 
 class Bodies:
     """The parts of a run, and the state of each on the disks; `last` is the part that a kill may have left open."""
 
-    def __init__(self, chance: random.Random) -> None:
-        contents = [chance.randbytes(size_bytes) for size_bytes in SIZES]
+    def __init__(self, rng: random.Random) -> None:
+        contents = [rng.randbytes(size_bytes) for size_bytes in SIZES]
         self.contents = {(number % 2, sha256([content])): content for number, content in enumerate(contents)}
         self.states: dict[Part, State] = dict.fromkeys(self.contents, "missing")
         self.last: Part | None = None
@@ -58,19 +58,19 @@ class _Shared:
 class Parts:
     """The calls of one incarnation."""
 
-    def __init__(self, machine: Machine, process: Process, bodies: Bodies, chance: random.Random) -> None:
+    def __init__(self, machine: Machine, process: Process, bodies: Bodies, rng: random.Random) -> None:
         self._machine = machine
         self._process = process
         self._model = process.model
         self._bodies = bodies
         self._states = bodies.states
-        self._chance = chance
-        self._places = Dealt(process.directories)
+        self._rng = rng
+        self._places = MultiDiskLayout(process.directories)
         self._disk = _Shared(process.bodies)
         self.store = PartStore(
             self._places,
             cast(Disk, self._disk),
-            lambda slot: process.room.has_room_for_parts(process.directories[slot]),
+            lambda slot: process.room.has_space_for_parts(process.directories[slot]),
         )
         self._disk.before_removal = lambda: self._model.expect(
             self.store.uses._lock.locked(), "a part is removed while another thread may find it, and rely on it"
@@ -78,7 +78,7 @@ class Parts:
         self._holds: Counter[Part] = Counter()
         self._unused_since_s: dict[Part, float] = {}
         self._candidates: set[Part] = set()
-        self._doubted: set[Part] = set()
+        self._invalidated: set[Part] = set()
         """After a put has failed, the store may take a part for missing until the next one."""
         self._last_used: Part | None = None
         self._now_s = 0.0
@@ -90,8 +90,8 @@ class Parts:
             *(self._put, self._put, self._put, self._get, self._get, self._get_span, self._check, self._damage),
             *(self._hold, self._release, self._release, self._see, self._see, self._discard, self._evict),
         )
-        part = self._bodies.last = self._chance.choice(list(self._states))
-        call = self._chance.choice(calls)
+        part = self._bodies.last = self._rng.choice(list(self._states))
+        call = self._rng.choice(calls)
         try:
             await call(part)
         except AmberioError as error:
@@ -106,7 +106,7 @@ class Parts:
         expect_equal("its parts", {part: self._on_disk(part) for part in contents}, self._states)
         stored = {part: len(contents[part]) for part, state in self._states.items() if state != "missing"}
         expect_equal("the sizes of its parts", await self.store.sizes((0, 1)), stored)
-        for slot, digest in sorted(contents.keys() - self._doubted):
+        for slot, digest in sorted(contents.keys() - self._invalidated):
             missing = [] if (slot, digest) in stored else [digest]
             expect_equal("which parts are missing", await self.store.missing(slot, [digest]), missing)
         expect_equal("how many parts are held", self.store.uses.held, len(+self._holds))
@@ -120,11 +120,11 @@ class Parts:
             self._model.found.append("a part is stored with other bytes")
         self._used(part)
         self._disk.meanwhile = lambda: self.store.uses.remove_unused(part, lambda: self._disk.remove(self._file(part)))
-        stored_bytes, is_doubted = self.store.stored_bytes, part in self._doubted
-        self._doubted.add(part)
-        was_there = await self.store.put(*part, [content[:1], content[1:]], verified=self._chance.random() < 0.5)
-        self._doubted.remove(part)
-        if was_there or not is_doubted:
+        stored_bytes, is_invalidated = self.store.stored_bytes, part in self._invalidated
+        self._invalidated.add(part)
+        was_there = await self.store.put(*part, [content[:1], content[1:]], verified=self._rng.random() < 0.5)
+        self._invalidated.remove(part)
+        if was_there or not is_invalidated:
             self._model.expect_equal("whether a part was there", was_there, self._states[part] == "whole")
         more_bytes = 0 if was_there else len(content)
         self._model.expect_equal("the bytes stored", self.store.stored_bytes, stored_bytes + more_bytes)
@@ -132,7 +132,7 @@ class Parts:
 
     async def _get(self, part: Part) -> None:
         content = self._bodies.contents[part]
-        if self._states[part] == "rotten" and not self._is_struck and self._chance.random() < 0.3:
+        if self._states[part] == "corrupt" and not self._is_struck and self._rng.random() < 0.3:
             self._disk.meanwhile = lambda: self._store_again(part)
         if await self._is_read(part, self.store.get(*part), content):
             self._used(part)
@@ -154,10 +154,10 @@ class Parts:
             await self._is_read(part, self.store.check(*part), len(self._bodies.contents[part]))
 
     async def _is_read(self, part: Part, read: Awaitable[object], owed: object) -> bool:
-        """Does the read succeed? Then it must return what is `owed`. A rotten part is gone afterwards."""
+        """Does the read succeed? Then it must return what is `owed`. A corrupt part is gone afterwards."""
         try:
             found = await read
-        except (NeverWritten, BadBytes) as error:
+        except (NeverWritten, ChecksumMismatch) as error:
             state = self._states[part]
             self._model.expect_equal(f"the error for a part that is {state}", type(error), ERRORS.get(state))
             self._states[part] = "missing"
@@ -170,9 +170,9 @@ class Parts:
         if self._states[part] != "whole" or self._machine.setup.engine == "memory":
             return
         file = self._machine.disks[self._process.directories[part[0]]].open(str(self._file(part)))
-        self._states[part] = self._chance.choice(("rotten", "rotten", "unreadable"))
-        if self._states[part] == "rotten":
-            file.content[self._chance.randrange(len(file.content))] ^= 1
+        self._states[part] = self._rng.choice(("corrupt", "corrupt", "unreadable"))
+        if self._states[part] == "corrupt":
+            file.content[self._rng.randrange(len(file.content))] ^= 1
         else:
             file.is_unreadable = True
 
@@ -226,13 +226,13 @@ class Parts:
         return bool(self._process.full or self._process.failing)
 
     def _span(self, part: Part) -> range:
-        return range(*sorted(self._chance.sample(range(len(self._bodies.contents[part]) + 1), 2)))
+        return range(*sorted(self._rng.sample(range(len(self._bodies.contents[part]) + 1), 2)))
 
     def _file(self, part: Part) -> Path:
         return self._places.parts(part[0]) / part[1]
 
     def _on_disk(self, part: Part) -> State:
         try:
-            return "whole" if self._process.bodies.read(self._file(part)) == self._bodies.contents[part] else "rotten"
+            return "whole" if self._process.bodies.read(self._file(part)) == self._bodies.contents[part] else "corrupt"
         except OSError as error:
             return "missing" if isinstance(error, FileNotFoundError) else "unreadable"

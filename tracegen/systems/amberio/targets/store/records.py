@@ -29,12 +29,12 @@ def digest_of(imported: tuple[str, str, int]) -> str:
 class Records:
     """The calls of one incarnation."""
 
-    def __init__(self, process: Process, registers: Registers, chance: random.Random) -> None:
+    def __init__(self, process: Process, registers: Registers, rng: random.Random) -> None:
         self._process = process
         self._store = process.store
         self._model = process.model
         self._registers = registers
-        self._chance = chance
+        self._rng = rng
         self._catching_up: set[int] = set()
         self._rounds: set[int] = set()
 
@@ -77,14 +77,14 @@ class Records:
 
     async def learn(self) -> None:
         """Sometimes of a life that is over."""
-        node = self._chance.choice(OTHERS)
-        life = self._chance.randint(1, self._model.numbers.asked["life", node] + 2)
-        async with self._keeping(("life", node), life):
-            await self._store.learn(node, life)
-            self._process.expect_kept("a life", lambda state: state.lives.get(node, 0) >= life)
+        node = self._rng.choice(OTHERS)
+        disk_generation = self._rng.randint(1, self._model.numbers.asked["disk_generation", node] + 2)
+        async with self._keeping(("disk_generation", node), disk_generation):
+            await self._store.learn(node, disk_generation)
+            self._process.expect_kept("a life", lambda state: state.disk_generations.get(node, 0) >= disk_generation)
 
     async def import_part(self) -> None:
-        imported = self._chance.choice(IMPORTED)
+        imported = self._rng.choice(IMPORTED)
         self._model.numbers.ask(imported, 1)
         async with self._process.may_fail(imported[0]):
             await self._store.keep_imported_part(*imported, digest_of(imported))
@@ -92,7 +92,7 @@ class Records:
 
     async def reserve_rounds(self) -> None:
         """Disks that a fault has struck need not have recorded them."""
-        numbers, process, count = self._model.numbers, self._process, self._chance.randint(1, 3)
+        numbers, process, count = self._model.numbers, self._process, self._rng.randint(1, 3)
         least = numbers.least(process.each, "rounds")
         try:
             first = await self._store.reserve_rounds(count)
@@ -112,11 +112,11 @@ class Records:
     async def agree(self) -> None:
         """On what is accepted, be it a deletion or not, or on something before it."""
         model, agreed = self._model, []
-        for path in self._chance.sample(PATHS, len(PATHS) // 2):
-            if (row := self._chance.choice(model.history[path][-2:] + model.history[path][-1:])) is not None:
+        for path in self._rng.sample(PATHS, len(PATHS) // 2):
+            if (row := self._rng.choice(model.history[path][-2:] + model.history[path][-1:])) is not None:
                 agreed.append((path, row.accepted))
         model.perhaps_agreed.update(agreed)
-        intact = [each for each in agreed if each[0] not in model.rotten]
+        intact = [each for each in agreed if each[0] not in model.corrupt]
         async with self._process.may_fail():
             await self._store.agree_on_deletions(agreed)
             model.agreed.update(each for each in intact if self._process.directory_of(each[0]) in self._process.serving)
@@ -124,7 +124,7 @@ class Records:
     async def audit(self) -> None:
         """Call it at rest."""
         store, model, serving = self._store, self._model, self._process.serving
-        found: dict[Hashable, int] = {("life", node): store.lives.get(node, 0) for node in OTHERS}
+        found: dict[Hashable, int] = {("disk_generation", node): store.disk_generations.get(node, 0) for node in OTHERS}
         found[COUNTER] = await store.recall(COUNTER)
         kept = []
         for imported in (each for each in IMPORTED if self._process.directory_of(each[0]) in serving):
@@ -150,10 +150,10 @@ class Records:
     def _floors(self, slots: Sequence[int]) -> dict[int, Register]:
         """For some of these slots; the promise or the generation may be below the present one."""
         floors = {}
-        for slot in self._chance.sample(slots, min(len(slots), 2)):
+        for slot in self._rng.sample(slots, min(len(slots), 2)):
             ballot = self._model.new_ballot()
-            promised = replace(ballot, round=self._chance.choice((1, ballot.round, ballot.round)))
-            floors[slot] = Register(promised, NO_BALLOT, vacant(self._chance.randint(0, ballot.round)))
+            promised = replace(ballot, round=self._rng.choice((1, ballot.round, ballot.round)))
+            floors[slot] = Register(promised, NO_BALLOT, vacant(self._rng.randint(0, ballot.round)))
         self._model.ask_floors(floors)
         return floors
 

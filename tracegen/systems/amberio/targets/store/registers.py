@@ -5,7 +5,7 @@ import random
 from functools import partial
 
 from impl.errors import AmberioError, InternalError, InvalidArgument
-from impl.model import VIRGIN, Register
+from impl.model import UNPROMISED, Register
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage.steps import Committed, encode_event
@@ -18,27 +18,27 @@ from tracegen.systems.amberio.targets.store.model import PATHS, Floor, Job
 class Registers:
     """The calls of one incarnation. `pending` has the steps without an answer, in the order in which they began."""
 
-    def __init__(self, process: Process, marks: Marks, chance: random.Random) -> None:
+    def __init__(self, process: Process, marks: Marks, rng: random.Random) -> None:
         self.pending: dict[Job, None] = {}
         self.reported: set[str] = set()
         self._process = process
         self._store = process.store
         self._model = process.model
         self._marks = marks
-        self._chance = chance
-        self._busy = chance.sample(PATHS, 3)
+        self._rng = rng
+        self._busy = rng.sample(PATHS, 3)
         self._store.report_lost(self.reported.add)
 
     def draw_path(self) -> str:
         """Half of all calls are about a few paths, so that they overlap."""
-        return self._chance.choice(self._chance.choice((PATHS, self._busy)))
+        return self._rng.choice(self._rng.choice((PATHS, self._busy)))
 
     def begin(
         self, path: str | None = None, kind: Kind | None = None, *, recovers: bool = False
     ) -> "asyncio.Future[AmberioError | None]":
         """Begin a step; the future gets its error."""
         path = path or self.draw_path()
-        kind = kind or self._chance.choices(list(KINDS), list(KINDS.values()))[0]
+        kind = kind or self._rng.choices(list(KINDS), list(KINDS.values()))[0]
         job, answered = Job(path, self._process.directory_of(path)), asyncio.get_running_loop().create_future()
         least, rises = self._model.path_floors[path], self._marks.rises[job.directory]
         self.pending[job] = None
@@ -59,11 +59,11 @@ class Registers:
         return answered
 
     async def step(self) -> None:
-        await self.begin(recovers=self._chance.random() < 0.2)
+        await self.begin(recovers=self._rng.random() < 0.2)
 
     async def burst(self) -> None:
         """Steps that share a commit."""
-        await asyncio.gather(*(self.begin() for _ in range(self._chance.randint(2, 8))))
+        await asyncio.gather(*(self.begin() for _ in range(self._rng.randint(2, 8))))
 
     async def fail_to_decide(self) -> None:
         """The error of a caller's function is that caller's alone."""
@@ -107,7 +107,7 @@ class Registers:
     def _decide(self, job: Job, kind: Kind, found: Register) -> Step:
         self._drop(job)  # a full disk has refused its first decision
         ballot = self._model.new_ballot()
-        after = changed(kind, found, ballot, self._chance)
+        after = changed(kind, found, ballot, self._rng)
         event = events.Floor(path=job.path, ballot=ballot, generation=0)  # any event will do that is unique
         job.found = found
         job.step = Step(after or found, after is not None, event, forgets=after is not None and kind == "forget")
@@ -120,8 +120,8 @@ class Registers:
     def _recover(self, job: Job, kind: Kind, promised_round: int) -> Step:
         least = self._model.rows[job.path].promised.round
         self._model.expect(promised_round >= least, f"round {least} was promised, above the bound {promised_round}")
-        self._model.expect(job.path in self._model.rotten, f"{job.path!r} is recovered, though its row is intact")
-        step = self._decide(job, "refuse" if kind == "refuse" else "put", VIRGIN)
+        self._model.expect(job.path in self._model.corrupt, f"{job.path!r} is recovered, though its row is intact")
+        step = self._decide(job, "refuse" if kind == "refuse" else "put", UNPROMISED)
         job.found = None
         return step
 
@@ -129,7 +129,7 @@ class Registers:
         assert job.step is not None, "a step is decided before it is answered"
         step, trace = job.step, self._process.trace
         event_id = encode_event(step.event).decode() if step.taken else "volatile"
-        owed = Committed(job.found or VIRGIN, step.register, step.taken, event_id)
+        owed = Committed(job.found or UNPROMISED, step.register, step.taken, event_id)
         self._model.expect_equal(f"the answer to a step of {job.path!r}", answer, owed)
         is_noted = job.path in (trace.flushed_paths if step.taken else trace.touched)
         self._model.expect(is_noted, f"a step of {job.path!r} is done before the trace has what it found")

@@ -36,14 +36,14 @@ class Outcome(msgspec.Struct, frozen=True):
 def simulate(seed: int) -> Outcome:
     """The same seed gives the same run."""
     quiet_logs()
-    chance, loop = random.Random(f"{seed}/store"), SimLoop(END_S, STEPS_MAX)
-    loop.latency = lambda _: WORK_S * chance.random() ** 2
-    loop.lateness = lambda _: chance.choice((0, 0, WORK_S * chance.random()))
-    is_small = chance.random() < 0.5
-    run = _Run(loop, chance, is_small)
+    rng, loop = random.Random(f"{seed}/store"), SimLoop(END_S, STEPS_MAX)
+    loop.latency = lambda _: WORK_S * rng.random() ** 2
+    loop.lateness = lambda _: rng.choice((0, 0, WORK_S * rng.random()))
+    is_small = rng.random() < 0.5
+    run = _Run(loop, rng, is_small)
     with no_collection(), changed_limits(short_scans(seed) + small_limits(seed, "impl.storage.") if is_small else []):
         try:
-            loop.run_until_complete(run.carry_out())
+            loop.run_until_complete(run.execute())
         except Exception as error:
             run.model.found.append(f"{error!r}, in {_place_of(error)}")
         found = [*run.model.found, *loop.errors]
@@ -56,17 +56,17 @@ def _place_of(error: Exception) -> str:
 
 
 class _Run:
-    def __init__(self, loop: SimLoop, chance: random.Random, is_small: bool) -> None:
-        self.model = Model(chance.choice((3, 8)))
+    def __init__(self, loop: SimLoop, rng: random.Random, is_small: bool) -> None:
+        self.model = Model(rng.choice((3, 8)))
         self._loop = loop
-        self._chance = chance
-        self._machine = Machine(chance, self.model, may_shed=is_small)
-        self._bodies = Bodies(chance)
+        self._rng = rng
+        self._machine = Machine(rng, self.model, may_shed=is_small)
+        self._bodies = Bodies(rng)
         self._owners: list[Owner] = []
         self._session: Session | None = None
         self._earlier: dict[str, bytes] = {}
 
-    async def carry_out(self) -> None:
+    async def execute(self) -> None:
         for left in reversed(range(INCARNATIONS)):
             self._owners.append(owner := self._loop.new_owner("the store"))
             context = contextvars.copy_context()
@@ -90,23 +90,23 @@ class _Run:
 
     async def _live(self, is_last: bool) -> None:
         """Returns when the process ends: perhaps in the midst of its calls."""
-        chance, process = self._chance, None
+        rng, process = self._rng, None
         while process is None:
             with suppress(Killed):
-                process = await self._machine.start(chance.randrange(8) if chance.random() < 0.3 else None)
-        session = self._session = Session(self._machine, process, self._bodies, chance)
+                process = await self._machine.start(rng.randrange(8) if rng.random() < 0.3 else None)
+        session = self._session = Session(self._machine, process, self._bodies, rng)
         await session.begin()
-        for _ in range(0 if is_last else chance.randint(1, 2)):
+        for _ in range(0 if is_last else rng.randint(1, 2)):
             if self.model.found or not await session.play():
                 break
-        if not process.failing and chance.random() < 0.2:
+        if not process.failing and rng.random() < 0.2:
             session.rot()
-        elif not process.failing and chance.random() < 0.2:
-            session.leave_room(chance.choice(list(process.each)), 0)
-        if is_last or chance.random() < 0.3:
+        elif not process.failing and rng.random() < 0.2:
+            session.leave_free_space(rng.choice(list(process.each)), 0)
+        if is_last or rng.random() < 0.3:
             await session.close()
         else:
-            await asyncio.wait([load := asyncio.ensure_future(session.load())], timeout=chance.uniform(0, ROUND_S))
+            await asyncio.wait([load := asyncio.ensure_future(session.load())], timeout=rng.uniform(0, ROUND_S))
             if load.done():
                 load.result()
 
@@ -115,14 +115,14 @@ class _Run:
         assert self._session is not None
         disks = [self._machine.disks[directory] for directory in self._session.process.each]
         for work in list(owner.working):
-            if self._chance.random() < 0.4:
+            if self._rng.random() < 0.4:
                 break
-            if self._chance.random() < 0.3:
+            if self._rng.random() < 0.3:
                 for disk in disks:
-                    disk.break_off_after(self._chance.randrange(8))
+                    disk.break_off_after(self._rng.randrange(8))
             context.run(work)
         self._loop.kill(owner)
-        is_power_cut = self._chance.random() < 0.5
+        is_power_cut = self._rng.random() < 0.5
         for disk in disks:
             disk.let_go()
             if is_power_cut:
@@ -133,23 +133,23 @@ class _Run:
     def _meddle(self) -> None:
         """What an operator, or time, does to the disks of a node that is down."""
         assert self._session is not None
-        machine, chance, process = self._machine, self._chance, self._session.process
+        machine, rng, process = self._machine, self._rng, self._session.process
         if machine.setup.engine == "memory":
             self._bodies.lose(lambda slot: True)
             return
-        if process.full or self.model.has_rotten_page:
+        if process.full or self.model.has_corrupt_page:
             return
-        if machine.setup.engine == "files" and not self.model.rotten:
-            try_damaged_files(machine, self.model, self._earlier, chance)
+        if machine.setup.engine == "files" and not self.model.corrupt:
+            try_damaged_files(machine, self.model, self._earlier, rng)
             self._earlier = {name: content for at in process.each for name, content in machine.disks[at].files()}
-        if machine.setup.engine == "sqlite" and chance.random() < 0.2:
-            try_damaged_table(machine, self.model, chance)
-        try_wrong_disks(machine, self.model, chance)
+        if machine.setup.engine == "sqlite" and rng.random() < 0.2:
+            try_damaged_table(machine, self.model, rng)
+        try_wrong_disks(machine, self.model, rng)
         machine.shuffle()
-        if chance.random() < 0.3:
-            old = chance.sample(list(process.each), chance.choice((1, chance.randint(1, len(process.each)))))
+        if rng.random() < 0.3:
+            old = rng.sample(list(process.each), rng.choice((1, rng.randint(1, len(process.each)))))
             machine.replace(old)
             self._bodies.lose(lambda slot: process.directories[slot] in old)
             self.model.counts["replaced disks"] += len(old)
-        elif chance.random() < 0.15:
+        elif rng.random() < 0.15:
             machine.restore()

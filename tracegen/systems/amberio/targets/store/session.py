@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Final
 
 from impl.errors import DiskFull
-from impl.model import VIRGIN
+from impl.model import UNPROMISED
 from impl.storage.files import CHECKPOINT_S
 from tracegen.systems.amberio.targets.store.audit import audit, audit_beside_rot, audit_log, expect_refused
 from tracegen.systems.amberio.targets.store.changes import Kind
-from tracegen.systems.amberio.targets.store.damage import rot_page, rot_rows
+from tracegen.systems.amberio.targets.store.damage import corrupt_table_rows, rot_page
 from tracegen.systems.amberio.targets.store.machine import Machine, Process
 from tracegen.systems.amberio.targets.store.marks import Marks
 from tracegen.systems.amberio.targets.store.model import PATHS
@@ -40,15 +40,15 @@ SCRUB_PAGES: Final = 16
 class Session:
     """The callers of one started store."""
 
-    def __init__(self, machine: Machine, process: Process, bodies: Bodies, chance: random.Random) -> None:
+    def __init__(self, machine: Machine, process: Process, bodies: Bodies, rng: random.Random) -> None:
         self.process = process
         self._machine = machine
         self._model = process.model
-        self._chance = chance
+        self._rng = rng
         self._marks = Marks(process)
-        self._registers = registers = Registers(process, self._marks, chance)
-        self._records = records = Records(process, registers, chance)
-        self._parts = Parts(machine, process, bodies, chance)
+        self._registers = registers = Registers(process, self._marks, rng)
+        self._records = records = Records(process, registers, rng)
+        self._parts = Parts(machine, process, bodies, rng)
         self._ballast_bytes = 0
         self._calls: dict[Callable[[], Awaitable[None]], int] = {
             **{registers.step: 20, registers.burst: 5, registers.read: 10, registers.await_steps: 2},
@@ -60,16 +60,16 @@ class Session:
         """Check what the last incarnation has left."""
         if self.process.full:
             await self._make_room()
-        if self._model.rotten or self._model.has_rotten_page:
+        if self._model.corrupt or self._model.has_corrupt_page:
             await self._beside_rot()
         await self._audit()
 
     async def play(self) -> bool:
         """One round. False if a disk has failed, so that the node must restart."""
         rounds = (self._keep_logs_short, self._delete_when_full, self._rot, *[self._fill, self._fail] * 2)
-        if self._chance.random() < 0.5:
+        if self._rng.random() < 0.5:
             self._marks.fall_due()
-        await self._chance.choice(rounds)()
+        await self._rng.choice(rounds)()
         if not self.process.serving:
             self._model.expect(self.process.store.failed.is_set(), "no disk is in service, and the store goes on")
             await expect_refused(self.process, self.process.store.read(PATHS[0]), "a read")
@@ -81,14 +81,14 @@ class Session:
         """Concurrent calls of all kinds. A node has one task for marks, and none writes another's counter."""
         calls, weights = list(self._calls), list(self._calls.values())
         await asyncio.gather(
-            *(self._keep_calling(lambda: self._chance.choices(calls, weights)[0](), CALLS) for _ in range(CALLERS)),
+            *(self._keep_calling(lambda: self._rng.choices(calls, weights)[0](), CALLS) for _ in range(CALLERS)),
             self._keep_calling(self._parts.call, 3 * CALLS),
-            self._keep_calling(lambda: self._chance.choice((self._marks.keep, self._records.remember))(), 2),
+            self._keep_calling(lambda: self._rng.choice((self._marks.keep, self._records.remember))(), 2),
         )
 
     async def close(self) -> None:
         """A store finishes the steps that it has."""
-        for _ in range(self._chance.randrange(6)):
+        for _ in range(self._rng.randrange(6)):
             self._registers.begin()
         await self._parts.store.close()
         async with self.process.may_fail():  # APSW passes on what a simulated disk says to the last checkpoint
@@ -97,28 +97,28 @@ class Session:
 
     async def _keep_calling(self, call: Callable[[], Awaitable[None]], times: int) -> None:
         for _ in range(times):
-            await asyncio.sleep(self._chance.choice((0, PAUSE_S * CALLS / times * self._chance.random())))
+            await asyncio.sleep(self._rng.choice((0, PAUSE_S * CALLS / times * self._rng.random())))
             if self.process.serving and not self._model.found:
                 await call()
 
     async def _audit(self) -> None:
-        if not self._model.rotten:
-            await audit(self.process, self._machine.cache_bytes, self._chance)
+        if not self._model.corrupt:
+            await audit(self.process, self._machine.cache_bytes, self._rng)
         await self._records.audit()
         await self._parts.audit()
         self._marks.audit()
-        for path in self._chance.sample(PATHS, len(PATHS) // 2):  # the others stay cold
+        for path in self._rng.sample(PATHS, len(PATHS) // 2):  # the others stay cold
             await self._registers.read(path)
-        if not self.process.failing and self._chance.random() < 0.3:
+        if not self.process.failing and self._rng.random() < 0.3:
             await self._marks.stay_when_idle()
 
     # -- disks that are short of space, or full
 
     async def _keep_logs_short(self) -> None:
         """An engine's log is bounded, and more tightly when space is short."""
-        process, is_short = self.process, self._chance.random() < 0.5
+        process, is_short = self.process, self._rng.random() < 0.5
         for directory in process.each if is_short else ():
-            self._machine.disks[directory].leave_room(SHORT_BYTES)
+            self._machine.disks[directory].leave_free_space(SHORT_BYTES)
         await process.room.look()
         self._model.expect_equal("the full disks, while there is room", process.room.full, set())
         await self.load()
@@ -126,12 +126,12 @@ class Session:
         await asyncio.sleep(2 * CHECKPOINT_S)
         for directory in process.each:
             audit_log(process, self._machine.disks[directory], directory, is_short=is_short)
-            self._machine.disks[directory].leave_room(None)
+            self._machine.disks[directory].leave_free_space(None)
 
     async def _fill(self) -> None:
         async def fill() -> None:
-            await asyncio.sleep(self._chance.uniform(0, ROUND_S / 2))
-            self.leave_room(self._chance.choice(list(self.process.each)), self._chance.choice(ROOM_BYTES))
+            await asyncio.sleep(self._rng.uniform(0, ROUND_S / 2))
+            self.leave_free_space(self._rng.choice(list(self.process.each)), self._rng.choice(ROOM_BYTES))
 
         await asyncio.gather(self.load(), fill())
         await self._make_room()
@@ -140,32 +140,32 @@ class Session:
         """Full disks are reported, and take deletes, also beside puts that they refuse."""
         process = self.process
         for directory in process.each:
-            self.leave_room(directory, 0)
+            self.leave_free_space(directory, 0)
         await process.room.look()
         self._model.expect_equal("the full disks", process.room.full, set(process.store.health))
         for _ in range(DELETES):
-            puts = [self._registers.begin(path, "put") for path in self._chance.choices(PATHS, k=2)]
-            path = self._chance.choice([path for path, rows in self._model.history.items() if rows == [None]] or PATHS)
-            kind = self._chance.choice(TAKEN_WHEN_FULL)
-            if kind == "promise" and self._model.rows.get(path, VIRGIN).head is None:
+            puts = [self._registers.begin(path, "put") for path in self._rng.choices(PATHS, k=2)]
+            path = self._rng.choice([path for path, rows in self._model.history.items() if rows == [None]] or PATHS)
+            kind = self._rng.choice(TAKEN_WHEN_FULL)
+            if kind == "promise" and self._model.rows.get(path, UNPROMISED).head is None:
                 kind = "delete"  # a promise would need a new row
             refusal, *_ = await asyncio.gather(self._registers.begin(path, kind), *puts)
             self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kind}")
             for directory in process.each:
-                has_room = process.room.has_room_for_parts(directory)
+                has_free_space = process.room.has_space_for_parts(directory)
                 is_short = self._machine.spaces[directory].is_short
-                self._model.expect(not (has_room and is_short), "parts may take the space of the reserve")
+                self._model.expect(not (has_free_space and is_short), "parts may take the space of the reserve")
         await self._make_room()
 
-    def leave_room(self, directory: Path, room_bytes: int) -> None:
+    def leave_free_space(self, directory: Path, free_bytes: int) -> None:
         """Other programs take the free space of a disk, but for this much."""
         self.process.full.add(directory)
         if self._machine.setup.engine == "memory":
-            taken_bytes = self.process.budget.free_bytes() - room_bytes
+            taken_bytes = self.process.budget.free_bytes() - free_bytes
             self.process.budget.take(taken_bytes)
             self._ballast_bytes += taken_bytes
         else:
-            self._machine.disks[directory].leave_room(room_bytes)
+            self._machine.disks[directory].leave_free_space(free_bytes)
 
     async def _make_room(self) -> None:
         process = self.process
@@ -173,9 +173,9 @@ class Session:
         process.budget.take(-self._ballast_bytes)
         self._ballast_bytes = 0
         for directory in process.full:
-            self._machine.disks[directory].leave_room(None)
+            self._machine.disks[directory].leave_free_space(None)
         process.full.clear()
-        self._model.expect(all(map(process.room.has_room_for_parts, process.each)), "there is room, but not for parts")
+        self._model.expect(all(map(process.room.has_space_for_parts, process.each)), "there is room, but not for parts")
         await process.room.look()
         self._model.expect_equal("the full disks, once there is room", process.room.full, set())
         is_short = any(self._machine.spaces[directory].is_short for directory in process.each)
@@ -184,14 +184,14 @@ class Session:
     # -- failing and rotting disks
 
     async def _fail(self) -> None:
-        directory = self._chance.choice(list(self.process.each))
+        directory = self._rng.choice(list(self.process.each))
         disk = self._machine.disks[directory]
 
         async def fail() -> None:
-            await asyncio.sleep(self._chance.uniform(0, ROUND_S))
+            await asyncio.sleep(self._rng.uniform(0, ROUND_S))
             self.process.failing.add(directory)
             disk.is_failing = self._machine.setup.engine != "memory"
-            last = disk.refusals + self._chance.choice((1, 1, 5))
+            last = disk.refusals + self._rng.choice((1, 1, 5))
             for _ in range(FAILING_TICKS):
                 await asyncio.sleep(ROUND_S / FAILING_TICKS)
                 if disk.refusals >= last:
@@ -206,40 +206,40 @@ class Session:
 
     def rot(self) -> None:
         """Call it at rest."""
-        self._chance.choice((rot_rows, rot_rows, rot_page))(self._machine, self.process, self._chance)
+        self._rng.choice((corrupt_table_rows, corrupt_table_rows, rot_page))(self._machine, self.process, self._rng)
 
     async def _rot(self) -> None:
         self.rot()
         await self._beside_rot()
 
     async def _walk_beside_rot(self) -> None:
-        """Whichever walk meets a rotten row has it written again, or reported."""
+        """Whichever walk meets a corrupt row has it written again, or reported."""
         store = self.process.store
-        walk = self._chance.choice((store.registers_with_parts, store.tombstones))
-        met = {row.path for row in (await walk("", len(PATHS))).rotten}
+        walk = self._rng.choice((store.registers_with_parts, store.tombstones))
+        met = {row.path for row in (await walk("", len(PATHS))).corrupt}
         await asyncio.sleep(ROUND_S)
-        left = met.intersection(row.path for row in (await walk("", len(PATHS))).rotten) - self._registers.reported
-        self._model.expect(not left or self.process.may_shed, f"a walk has met the rotten rows {left}, to no effect")
+        left = met.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
+        self._model.expect(not left or self.process.may_shed, f"a walk has met the corrupt rows {left}, to no effect")
 
     async def _beside_rot(self) -> None:
-        """After a scrub, each rotten row is written again from memory, or is reported; then it can be recovered."""
-        await audit_beside_rot(self.process, self._chance)
+        """After a scrub, each corrupt row is written again from memory, or is reported; then it can be recovered."""
+        await audit_beside_rot(self.process, self._rng)
         await self._walk_beside_rot()
-        if self._chance.random() < 0.5:
+        if self._rng.random() < 0.5:
             await self.load()
         first = 0
         while pages := await self.process.store.check_file(first, SCRUB_PAGES):
             first += pages
         unread = [each.disk for each in self.process.each.values() if each.engine.check_file(first, 1)[0]]
         self._model.expect_equal("the disks with pages that a scrub has not reached", unread, [])
-        self._model.has_rotten_page = False
+        self._model.has_corrupt_page = False
         after: str | None = ""
         while after is not None:
             after = (await self.process.store.check_page(after, SCRUB_ROWS)).next_after
             await self.process.store.await_steps()
-        for path in sorted(self._model.rotten & self._registers.reported):
+        for path in sorted(self._model.corrupt & self._registers.reported):
             await self._registers.begin(path, "put", recovers=True)
-        self._model.expect(self._model.rotten.isdisjoint(self._registers.reported), "a lost row cannot be recovered")
-        self._model.rotten.clear()
+        self._model.expect(self._model.corrupt.isdisjoint(self._registers.reported), "a lost row cannot be recovered")
+        self._model.corrupt.clear()
         self._registers.reported.clear()
         await asyncio.sleep(ROUND_S)  # after a rebuild, the digests are counted again

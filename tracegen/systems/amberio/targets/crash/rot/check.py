@@ -10,30 +10,30 @@ from typing import Final
 import apsw
 
 from impl.errors import AmberioError, Damaged, DiskFailed, NotReady, RegisterLost
-from impl.model import VIRGIN, slot_of
+from impl.model import UNPROMISED, slot_of
 from impl.storage.digests import digest_of
 from impl.storage.layout import DATABASE
 from impl.storage.store import RegisterStore
 from tracegen.systems.amberio.targets.crash.rot.contents import Contents, started, writing
 from tracegen.systems.amberio.targets.crash.rot.damage import Damage
 
-KEPT: Final = f"{DATABASE}.rotten"
+KEPT: Final = f"{DATABASE}.corrupt"
 PAGE_ROWS: Final = 400
 SCRUB_PAGES: Final = 64
 WRITES: Final = 5
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 
 
 class Broken(Exception):
     """A promise is broken; the message says which."""
 
 
-async def fault(directory: Path, contents: Contents, damage: Damage, chance: Random, is_only_copy: bool) -> str | None:
+async def fault(directory: Path, contents: Contents, damage: Damage, rng: Random, is_only_copy: bool) -> str | None:
     """What the store in this directory gets wrong after the damage, which is inflicted here; None if nothing."""
     damage.inflict(directory / DATABASE)
     try:
-        async with asyncio.timeout(PATIENCE_S):
-            await _Trial(directory, contents, damage, is_only_copy).run(chance)
+        async with asyncio.timeout(TIMEOUT_S):
+            await _Trial(directory, contents, damage, is_only_copy).run(rng)
     except (Damaged, DiskFailed) as error:
         return None if damage.page.lost_max is None else f"the whole disk is given up: {error}"
     except (AmberioError, Broken) as error:
@@ -55,12 +55,12 @@ class _Trial:
         self._reported: set[str] = set()
         self._store: RegisterStore
 
-    async def run(self, chance: Random) -> None:
+    async def run(self, rng: Random) -> None:
         """Raises Broken, AmberioError."""
         uses: tuple[Callable[[], Awaitable[object]], ...] = (self._read, self._list, self._write, self._scrub)
         async with started(self._directory, is_only_copy=self._is_only_copy) as self._store:
             self._store.report_lost(self._reported.add)
-            for use in chance.sample(uses, len(uses)):  # any of them may be the first to meet the page
+            for use in rng.sample(uses, len(uses)):  # any of them may be the first to meet the page
                 await use()
             lost = await self._read()
             self._check_loss(lost)
@@ -79,7 +79,7 @@ class _Trial:
 
     async def _read(self) -> set[str]:
         """Read all registers; returns the paths of those that are lost."""
-        expected = self._registers | {"never written": VIRGIN}
+        expected = self._registers | {"never written": UNPROMISED}
         found = await asyncio.gather(*map(self._store.read, expected), return_exceptions=True)
         lost = set()
         for (path, register), read in zip(expected.items(), found, strict=True):

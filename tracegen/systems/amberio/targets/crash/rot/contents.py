@@ -54,13 +54,13 @@ async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterat
         await store.close()
 
 
-async def fill(directory: Path, chance: Random) -> Contents:
+async def fill(directory: Path, rng: Random) -> Contents:
     """Write objects, tombstones and promises; then overwrite some with less, which leaves free pages."""
-    paths = [f"{chance.choice((TIERED, 'local/'))}{chance.randbytes(12).hex()}" for _ in range(REGISTERS)]
+    paths = [f"{rng.choice((TIERED, 'local/'))}{rng.randbytes(12).hex()}" for _ in range(REGISTERS)]
     registers: dict[str, Register] = {}
     async with started(directory) as store:
         for round, some, sizes in ((1, paths, SIZES), (2, paths[::10], SIZES[:1])):
-            steps = [store.apply(path, slot_of(path), _step(path, round, sizes, chance)) for path in some]
+            steps = [store.apply(path, slot_of(path), _step(path, round, sizes, rng)) for path in some]
             registers |= {path: done.register for path, done in zip(some, await asyncio.gather(*steps), strict=True)}
         return Contents(registers, await store.reserve_rounds(10) + 9)
 
@@ -72,8 +72,8 @@ def writing(path: str, round: int, body: bytes | None) -> Decide:
     return partial(on_accept, request=Accept(path, Ballot(round, "n1"), head, NO_BALLOT))
 
 
-def _step(path: str, round: int, sizes: tuple[int, ...], chance: Random) -> Decide:
-    (kind,) = chance.choices(("put", "delete", "promise"), (8, 2, 1))
+def _step(path: str, round: int, sizes: tuple[int, ...], rng: Random) -> Decide:
+    (kind,) = rng.choices(("put", "delete", "promise"), (8, 2, 1))
     if kind == "promise":
         return partial(on_prepare, request=Prepare(path, Ballot(round, "n1")))
-    return writing(path, round, chance.randbytes(chance.choice(sizes)) if kind == "put" else None)
+    return writing(path, round, rng.randbytes(rng.choice(sizes)) if kind == "put" else None)

@@ -45,15 +45,15 @@ class Damage:
         return _content(file, self.page) == self.content
 
 
-def damages(file: Path, chance: Random) -> Iterator[Damage]:
+def damages(file: Path, rng: Random) -> Iterator[Damage]:
     """One for each kind of page in this database, and one of each sort for the pages that hold rows."""
     by_kind: dict[str, list[Page]] = {}
     for page in _pages(file):
         by_kind.setdefault(page.kind, []).append(page)
     for pages in by_kind.values():
-        for how in get_args(How) if pages[0].lost_max else [chance.choice(get_args(How))]:
-            page = chance.choice(pages)
-            damage = Damage(page, how, _damaged(_content(file, page), how, chance))
+        for how in get_args(How) if pages[0].lost_max else [rng.choice(get_args(How))]:
+            page = rng.choice(pages)
+            damage = Damage(page, how, _damaged(_content(file, page), how, rng))
             if not damage.is_left_in(file):  # a free page may hold zeros already
                 yield damage
 
@@ -78,7 +78,7 @@ def _content(file: Path, page: Page) -> bytes:
         return opened.read(PAGE_BYTES)
 
 
-def _damaged(content: bytes, how: How, chance: Random) -> bytes:
+def _damaged(content: bytes, how: How, rng: Random) -> bytes:
     if how == "a flipped bit":
-        return (int.from_bytes(content) ^ 1 << chance.randrange(8 * PAGE_BYTES)).to_bytes(PAGE_BYTES)
-    return bytes(PAGE_BYTES) if how == "zeros" else chance.randbytes(PAGE_BYTES)
+        return (int.from_bytes(content) ^ 1 << rng.randrange(8 * PAGE_BYTES)).to_bytes(PAGE_BYTES)
+    return bytes(PAGE_BYTES) if how == "zeros" else rng.randbytes(PAGE_BYTES)

@@ -42,18 +42,18 @@ def try_seed(seed: int, mutant: str | None = None, is_first_enough: bool = False
 
 
 async def _try(directory: Path, seed: int, is_first_enough: bool) -> Outcome:
-    chance, whole, copy = Random(seed), directory / "whole", directory / "copy"
+    rng, whole, copy = Random(seed), directory / "whole", directory / "copy"
     whole.mkdir()
-    contents = await fill(whole, chance)
+    contents = await fill(whole, rng)
     tested = Outcome(seed, (whole / DATABASE).stat().st_size, 0, [])
-    for damage in damages(whole / DATABASE, chance):
+    for damage in damages(whole / DATABASE, rng):
         tested.damages += 1
         is_only_copy = (seed + tested.damages) % 2 == 0
         shutil.copytree(whole, copy)
-        if (says := await fault(copy, contents, damage, chance, is_only_copy)) is not None:
+        if (says := await fault(copy, contents, damage, rng, is_only_copy)) is not None:
             tested.faults.append(f"{damage}{', in the only copy' if is_only_copy else ''}: {says}")
             if is_first_enough:
                 break
         shutil.rmtree(copy)
-    tested.faults += [says async for says in faults_after_damage(directory / "archive", chance)]
+    tested.faults += [says async for says in faults_after_damage(directory / "archive", rng)]
     return tested

@@ -1,8 +1,8 @@
 """Reads a run's history.ndjson: what clients asked, when, and how they were answered.
 
-This is the checker's own view: only the fields that checker/history/amberio judges, so that other harnesses can write them too.
-Times are microseconds on one clock; `return_us` is None for an operation whose outcome is unknown. An operation is one
-line, from its first attempt's invoke to its last one's return, however often it was sent.
+This is the checker's own view: only the fields that checker/history/amberio judges, so that other harnesses can write
+them too. Times are microseconds on one clock; `return_us` is None for an operation whose outcome is unknown. An
+operation is one line, from its first attempt's invoke to its last one's return, however often it was sent.
 """
 
 from collections import Counter

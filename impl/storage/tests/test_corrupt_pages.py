@@ -18,7 +18,7 @@ from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Register
 from impl.storage import registers as registers_module
 from impl.storage import store as store_module
-from impl.storage.engine import RottenRow, RottenRows
+from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
 from impl.storage.store import RegisterStore
 from impl.storage.tests.old import make_old, old_rows
@@ -113,7 +113,7 @@ def root_of(file: Path, name: str) -> int:
     return int(page)
 
 
-def with_rotten(kept: tuple[Path, dict[str, Register]], directory: Path, name: str) -> Path:
+def with_corrupt(kept: tuple[Path, dict[str, Register]], directory: Path, name: str) -> Path:
     file = Path(shutil.copy(kept[0], directory))
     flip(file, root_of(file, name), 100, 3)
     return file
@@ -127,7 +127,7 @@ def test_a_write_into_a_rotten_page_is_durable(kept: tuple[Path, dict[str, Regis
             assert await store.read("new") == written
             assert await count_lost(store, {**kept[1], "new": written}) == 0
 
-    with_rotten(kept, tmp_path, "objects")
+    with_corrupt(kept, tmp_path, "objects")
     asyncio.run(story())
 
 
@@ -138,7 +138,7 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     shutil.copy(kept[0], tmp_path)
     # only the scrub may see the torn page: SQLite's own readers, such as the count at the start, get it from the log
     (tmp_path / "torn").mkdir()
-    torn, check_file = with_rotten(kept, tmp_path / "torn", "registers"), pages.check_file
+    torn, check_file = with_corrupt(kept, tmp_path / "torn", "registers"), pages.check_file
     looks: list[bool] = []
 
     def beside_a_writer(file: Path, *asked: Any) -> pages.Checked:
@@ -236,7 +236,7 @@ def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
         async with opened(tmp_path) as store:
             assert await count_lost(store, kept[1]) == len(kept[1])
 
-    file = with_rotten(kept, tmp_path, "registers")
+    file = with_corrupt(kept, tmp_path, "registers")
     asyncio.run(story())
     assert repair.kept(file).exists() == is_only_copy
 
@@ -249,10 +249,10 @@ def large_old_database(file: Path) -> list[str]:
     return paths
 
 
-def rotten_and_intact(connection: apsw.Connection) -> tuple[int, int]:
+def corrupt_and_intact(connection: apsw.Connection) -> tuple[int, int]:
     rows = database.page(connection, "", 10_000, with_bodies=True)
-    rotten = sum(isinstance(row, RottenRow) for row in rows)
-    return rotten, len(rows) - rotten
+    corrupt = sum(isinstance(row, CorruptRow) for row in rows)
+    return corrupt, len(rows) - corrupt
 
 
 def rot_some_rows(file: Path) -> None:
@@ -268,7 +268,7 @@ def test_a_database_that_is_larger_than_a_cache_is_migrated_and_mended(tmp_path:
     rot_some_rows(file)
     connection = database.open_database(file)
     lost = repair.rebuild(connection, file, None)
-    assert 0 < len(lost) <= 2 and rotten_and_intact(connection) == (len(lost), len(paths) - len(lost))
+    assert 0 < len(lost) <= 2 and corrupt_and_intact(connection) == (len(lost), len(paths) - len(lost))
 
 
 def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -> None:
@@ -277,10 +277,10 @@ def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) ->
         database.open_database(file).close()
     rot_some_rows(file)
     connection = database.open_database(file)
-    rotten, intact = rotten_and_intact(connection)
-    assert 0 < rotten <= 2 and rotten + intact == len(paths)
+    corrupt, intact = corrupt_and_intact(connection)
+    assert 0 < corrupt <= 2 and corrupt + intact == len(paths)
     assert connection.pragma("user_version") == migrate.FORMAT and repair.kept(file).exists()
-    with pytest.raises(RottenRows):  # their slots are not known, so they may be in any
+    with pytest.raises(CorruptRows):  # their slots are not known, so they may be in any
         list(database.of_slot(connection, 7))
 
 
@@ -289,7 +289,7 @@ def test_a_list_that_meets_a_rotten_page_has_it_mended(kept: tuple[Path, dict[st
         async with opened(tmp_path) as store:
             assert len((await store.scan("", None, 100, with_tombstones=False)).registers) == len(kept[1])
 
-    with_rotten(kept, tmp_path, "objects")
+    with_corrupt(kept, tmp_path, "objects")
     asyncio.run(story())
 
 
@@ -297,7 +297,7 @@ def test_all_lost_registers_are_reported_however_many_reads_may_wait(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registers_module, "READS_MAX", 4)
-    monkeypatch.setattr(store_module, "REWRITES_AT_ONCE", 2)
+    monkeypatch.setattr(store_module, "REWRITE_CONCURRENCY", 2)
     reported: list[str] = []
 
     async def story() -> None:
@@ -308,6 +308,6 @@ def test_all_lost_registers_are_reported_however_many_reads_may_wait(
             assert store._counting_anew is not None
             await store._counting_anew
 
-    with_rotten(kept, tmp_path, "registers")
+    with_corrupt(kept, tmp_path, "registers")
     asyncio.run(story())
     assert sorted(set(reported)) == sorted(kept[1])

@@ -16,7 +16,7 @@ from impl.errors import AmberioError, NothingWritten, NotReady, RegisterLost
 from impl.model import Ballot, Register, ReplicaSet
 from impl.protocol.messages import State
 from impl.protocol.rejoining import on_recover, on_rejoin
-from impl.storage.engine import RottenRows
+from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import database, rows, scans
 from impl.storage.sqlite.rows import PUT
 from impl.storage.steps import Recover
@@ -24,12 +24,12 @@ from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, accepting, head, opened, preparing
 
 COLUMNS = (
-    *("slot", "promised_round", "promised_node", "accepted_round", "accepted_node", "archived", "is_settled"),
+    *("slot", "promised_round", "promised_node", "accepted_round", "accepted_node", "archived", "is_finalized"),
     *("path_checksum", "checksum", "body_checksum", "head", "body"),
 )
 
 
-def rot(directory: Path, change: str, path: str = "rotten") -> None:
+def rot(directory: Path, change: str, path: str = "corrupt") -> None:
     connection = apsw.Connection(str(directory / "registers.db"))
     connection.execute(f"UPDATE registers SET {change} WHERE path = ?", (path,))
     connection.close()
@@ -38,14 +38,14 @@ def rot(directory: Path, change: str, path: str = "rotten") -> None:
 async def kept(directory: Path) -> None:
     """A store with two registers, closed."""
     async with opened(directory) as store:
-        for path in ("rotten", "well"):
+        for path in ("corrupt", "well"):
             await store.apply(path, 0, accepting(path, 7, b"a body"))
 
 
 def recovering(round: int) -> Recover:
     ballot = Ballot(round, "n1")
     states = {"n2": State(ballot, Ballot(5, "n2"), head(8, b"another body"))}
-    rejoin = partial(on_rejoin, path="rotten", ballot=ballot, states=states, group=ReplicaSet(("n1", "n2"), 2))
+    rejoin = partial(on_rejoin, path="corrupt", ballot=ballot, states=states, group=ReplicaSet(("n1", "n2"), 2))
     return partial(on_recover, ballot=ballot, rejoin=rejoin)
 
 
@@ -64,22 +64,22 @@ def test_a_bit_that_flips_anywhere_in_a_row_is_noticed(data: st.DataObject) -> N
     ((is_as_before,),) = connection.execute(f"SELECT CAST({column} AS BLOB) = ? FROM registers", (found,))
     if is_as_before:
         return  # SQLite reads the same number from it
-    with pytest.raises(RottenRows):
+    with pytest.raises(CorruptRows):
         database.read_all(connection, ["a path"])
 
 
 @given(st.integers(0, 9), st.integers(1, 12), st.integers(1, 2000))
-def test_a_page_of_a_list_never_leaves_out_a_row_that_has_rotted(rotten: int, limit: int, bytes_max: int) -> None:
+def test_a_page_of_a_list_never_leaves_out_a_row_that_has_rotted(corrupt: int, limit: int, bytes_max: int) -> None:
     paths = [f"path {number}" for number in range(10)]
     connection = database.open_database(Path(":memory:"))
     for path in paths:
         row = rows.row_of(path, 0, Register(Ballot(9, "n2"), Ballot(8, "n1"), head(2, b"a body")))
         connection.executemany(PUT, [row])
-    connection.execute("UPDATE registers SET checksum = x'00' WHERE path = ?", (paths[rotten],))
+    connection.execute("UPDATE registers SET checksum = x'00' WHERE path = ?", (paths[corrupt],))
     page = None
-    with suppress(RottenRows):
+    with suppress(CorruptRows):
         page = scans.scan(connection, "", None, limit, bytes_max=bytes_max)
-    assert page is None or [path for path, _ in page.registers] == paths[: min(len(page.registers), rotten)]
+    assert page is None or [path for path, _ in page.registers] == paths[: min(len(page.registers), corrupt)]
 
 
 def column_type(connection: apsw.Connection, column: str) -> str:
@@ -94,9 +94,9 @@ def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: P
         lost: list[str] = []
         async with opened(tmp_path) as store:
             with pytest.raises(RegisterLost):
-                await store.read("rotten")
+                await store.read("corrupt")
             store.report_lost(lost.append)
-            assert lost == ["rotten"]
+            assert lost == ["corrupt"]
 
     asyncio.run(story())
 
@@ -109,7 +109,7 @@ def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_rotten(tmp_path: 
         ended: list[Any] = []
         async with opened(tmp_path) as store:
             recover = recovering(10_000_000) if is_recovered else None
-            store.apply_then("rotten", 0, preparing("rotten", 9), ended.append, recover)
+            store.apply_then("corrupt", 0, preparing("corrupt", 9), ended.append, recover)
             await store.await_steps()
             assert [isinstance(each, RegisterLost) for each in ended] == [not is_recovered]
 
@@ -130,21 +130,21 @@ def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_r
                 with pytest.raises(NotReady):
                     await store.scan("", None, 10)
             with pytest.raises(RegisterLost) as seen:
-                await store.read("rotten")
-            for step in (preparing("rotten", 10_000_000), accepting("rotten", 10_000_000)):
+                await store.read("corrupt")
+            for step in (preparing("corrupt", 10_000_000), accepting("corrupt", 10_000_000)):
                 with pytest.raises(RegisterLost):
-                    await store.apply("rotten", 0, step)
+                    await store.apply("corrupt", 0, step)
             assert seen.value.promised_round >= 7, "it keeps a bound of what it promised"
             with pytest.raises(RegisterLost):
-                await store.apply("rotten", 0, accepting("rotten", 8), recovering(seen.value.promised_round))
-            assert lost == ["rotten"]
+                await store.apply("corrupt", 0, accepting("corrupt", 8), recovering(seen.value.promised_round))
+            assert lost == ["corrupt"]
             assert (await store.read("well")).accepted.round == 7
             above = seen.value.promised_round + 1
-            assert (await store.apply("rotten", 0, accepting("rotten", 8), recovering(above))).taken
-            assert (await store.read("rotten")).accepted == Ballot(above, "n1")
-            assert [path for path, _ in (await store.scan("", None, 10)).registers] == ["rotten", "well"]
+            assert (await store.apply("corrupt", 0, accepting("corrupt", 8), recovering(above))).taken
+            assert (await store.read("corrupt")).accepted == Ballot(above, "n1")
+            assert [path for path, _ in (await store.scan("", None, 10)).registers] == ["corrupt", "well"]
         async with opened(tmp_path) as store:
-            assert (await store.read("rotten")).head == head(8, b"another body")
+            assert (await store.read("corrupt")).head == head(8, b"another body")
 
     asyncio.run(story())
 
@@ -152,14 +152,14 @@ def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_r
 def test_a_row_that_rots_under_a_register_in_memory_is_written_anew(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            written = (await store.apply("rotten", 0, accepting("rotten", 7, b"a body"))).register
+            written = (await store.apply("corrupt", 0, accepting("corrupt", 7, b"a body"))).register
             rot(tmp_path, "body = x'00'")
-            assert len((await store.check_page("", 10)).rotten) == 1
-            while (await store.check_page("", 10)).rotten:  # noqa: ASYNC110 -- each look asks for the repair
+            assert len((await store.check_page("", 10)).corrupt) == 1
+            while (await store.check_page("", 10)).corrupt:  # noqa: ASYNC110 -- each look asks for the repair
                 await asyncio.sleep(0.01)
-            assert await store.read("rotten") == written
+            assert await store.read("corrupt") == written
         async with opened(tmp_path) as store:
-            assert await store.read("rotten") == written
+            assert await store.read("corrupt") == written
 
     asyncio.run(story())
 
@@ -171,10 +171,10 @@ def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> 
         await kept(tmp_path)
         rot(tmp_path, "path = 'rottem'")
         async with opened(tmp_path) as store:
-            assert len((await store.check_page("", 10)).rotten) == 1
+            assert len((await store.check_page("", 10)).corrupt) == 1
             assert store.failed.is_set()
             with pytest.raises(AmberioError, match="empty disk"):
-                await store.read("rotten")
+                await store.read("corrupt")
 
     asyncio.run(story())
 
@@ -182,10 +182,10 @@ def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> 
 def test_a_rotten_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("rotten", 0, preparing("rotten", 7))
+            await store.apply("corrupt", 0, preparing("corrupt", 7))
         rot(tmp_path, "path_checksum = x'00'")
         async with opened(tmp_path) as store:
-            assert [row.is_path_right for row in (await store.check_page("", 10)).rotten] == [True]
+            assert [row.is_path_right for row in (await store.check_page("", 10)).corrupt] == [True]
             assert not store.failed.is_set()
 
     asyncio.run(story())
