@@ -130,8 +130,8 @@ def _unread(run: RunFile, operations: Sequence[Operation]) -> Iterator[str]:
             yield f"by run.json {client} made final reads, but {HISTORY} has none"
         for read in last.values():
             if read.outcome != "ok":
-                answer = read.status or "no answer"
-                yield f"the final {read.kind} of {read.path} failed for good: {read.id} got {answer}"
+                response = read.status or "no answer"
+                yield f"the final {read.kind} of {read.path} failed for good: {read.id} got {response}"
 
 
 def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:

@@ -167,16 +167,16 @@ def _execute(planned: Sequence[Operation], attempts: list[tuple[int, int]]) -> l
     register = Register()
     answered = list(planned)
     for at, number in sorted(attempts):
-        register, answer = register.apply(planned[number])
+        register, response = register.apply(planned[number])
         if planned[number].outcome == "unknown":
             continue
         # An earlier attempt's answer was lost, so a refusal now does not mean that the write failed (see
         # tracegen/core/history.py).
         first_of_two = at == min(when for when, which in attempts if which == number)
         in_doubt = [which for _, which in attempts].count(number) > 1 and not first_of_two
-        if answer.outcome == "failed" and in_doubt:
-            answer = msgspec.structs.replace(planned[number], outcome="unknown", return_us=None)
-        answered[number] = answer
+        if response.outcome == "failed" and in_doubt:
+            response = msgspec.structs.replace(planned[number], outcome="unknown", return_us=None)
+        answered[number] = response
     return sorted(answered, key=lambda operation: operation.invoke_us)
 
 
@@ -245,12 +245,12 @@ def explainable(history: Sequence[Operation]) -> bool:
             operation = history[at]
             if operation.invoke_us > first_return:
                 continue
-            after, answer = register.apply(operation)
+            after, response = register.apply(operation)
             fits = operation.outcome == "unknown" or (
-                answer.outcome == operation.outcome
-                and answer.generation == operation.generation
-                and answer.etag == operation.etag
-                and answer.sha256 == operation.sha256
+                response.outcome == operation.outcome
+                and response.generation == operation.generation
+                and response.etag == operation.etag
+                and response.sha256 == operation.sha256
             )
             if fits and search(left - {at}, after):
                 return True

@@ -114,8 +114,8 @@ async def _write_all(port: int) -> None:
 
 
 def _state(url: str) -> dict[str, float]:
-    with urllib.request.urlopen(f"{url}/archive", timeout=10) as answer:
-        state: dict[str, float] = json.load(answer)
+    with urllib.request.urlopen(f"{url}/archive", timeout=10) as response:
+        state: dict[str, float] = json.load(response)
         return state
 
 

@@ -128,9 +128,9 @@ async def put_blobs(port: int, prefix: str, numbers: Iterable[int], body_bytes: 
         target = f"/_/api/v1/blobs/{prefix}/{number}"
         head = f"PUT {target} HTTP/1.1\r\nHost: bench\r\nContent-Length: {body_bytes}\r\n\r\n"
         writer.write(head.encode() + bytes(body_bytes))
-        answer = await reader.readuntil(b"\r\n\r\n")
-        if not answer.startswith(b"HTTP/1.1 201"):
-            raise SystemExit(f"bench: PUT got {answer.decode()}")
-        length = next(line for line in answer.lower().split(b"\r\n") if line.startswith(b"content-length:"))
+        response = await reader.readuntil(b"\r\n\r\n")
+        if not response.startswith(b"HTTP/1.1 201"):
+            raise SystemExit(f"bench: PUT got {response.decode()}")
+        length = next(line for line in response.lower().split(b"\r\n") if line.startswith(b"content-length:"))
         await reader.readexactly(int(length.partition(b":")[2]))
     writer.close()

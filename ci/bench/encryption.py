@@ -24,9 +24,9 @@ def main() -> None:
 
         def ask(method: str, target: str, body: bytes | None, headers: dict[str, str]) -> None:
             connection.request(method, target, body, headers)
-            answer = connection.getresponse()
-            content = answer.read()
-            assert answer.status == 200, content
+            response = connection.getresponse()
+            content = response.read()
+            assert response.status == 200, content
 
         ask("PUT", "/bench", b"", {})
         for size_bytes, _, mode, method in itertools.product(REQUESTS, range(ROUNDS), MODES, ("PUT", "GET")):

@@ -76,8 +76,8 @@ async def write(ports: list[int], prefix: str = "away") -> float:
 def _until_healed(url: str) -> float:
     began_s = time.perf_counter()
     while True:
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"{url}/_metrics", timeout=10) as answer:
-            lines = answer.read().decode().splitlines()
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"{url}/_metrics", timeout=10) as response:
+            lines = response.read().decode().splitlines()
             healed = next((float(line.removeprefix(HEALED)) for line in lines if line.startswith(HEALED)), 0.0)
             if healed >= OBJECTS:
                 return time.perf_counter() - began_s

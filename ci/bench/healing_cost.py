@@ -92,8 +92,8 @@ async def _client(port: int, at: int, done: list[int]) -> None:
         method = "PUT" if body else "GET"
         head = f"{method} /_/api/v1/blobs/{key} HTTP/1.1\r\nHost: bench\r\nContent-Length: {len(body)}\r\n\r\n"
         writer.write(head.encode() + body)
-        answer = (await reader.readuntil(b"\r\n\r\n")).lower()
-        length = next(line for line in answer.split(b"\r\n") if line.startswith(b"content-length:"))
+        response = (await reader.readuntil(b"\r\n\r\n")).lower()
+        length = next(line for line in response.split(b"\r\n") if line.startswith(b"content-length:"))
         await reader.readexactly(int(length.partition(b":")[2]))
         done[0] += 1
 

@@ -100,10 +100,10 @@ def send_once(host: str, load: Load) -> Measured:
             for target in targets:
                 began_s = time.perf_counter()
                 connection.request(load.method, target, bodies[target], signed(host, load.method, target))
-                answer = connection.getresponse()
-                text = answer.read()
-                if answer.status >= 300:
-                    raise SystemExit(f"bench: {load.method} {host}{target} got {answer.status}: {text[:300]!r}")
+                response = connection.getresponse()
+                text = response.read()
+                if response.status >= 300:
+                    raise SystemExit(f"bench: {load.method} {host}{target} got {response.status}: {text[:300]!r}")
                 times_ms.append(1000 * (time.perf_counter() - began_s))
         return times_ms
 

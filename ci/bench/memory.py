@@ -20,8 +20,8 @@ def main() -> None:
         began_s = time.monotonic()
         connection = http.client.HTTPConnection(host, timeout=120)
         connection.request("PUT", f"/{path}/gib", body=_pieces(), headers={"Content-Length": str(SIZE_BYTES)})
-        answer = connection.getresponse()
-        answer.read()
+        response = connection.getresponse()
+        response.read()
         wrote_s, wrote_mib = time.monotonic() - began_s, target.peak_mib()
         began_s = time.monotonic()
         connection.request("GET", f"/{path}/gib")
@@ -31,7 +31,7 @@ def main() -> None:
             received += len(piece)
         read_s = time.monotonic() - began_s
         wrote, read = SIZE_BYTES / wrote_s / 1e6, received / read_s / 1e6
-        print(f"PUT 1 GiB: status {answer.status}, {wrote:,.0f} MB/s, peak {wrote_mib:.0f} MiB a node")
+        print(f"PUT 1 GiB: status {response.status}, {wrote:,.0f} MB/s, peak {wrote_mib:.0f} MiB a node")
         print(f"GET 1 GiB: {received:,} bytes, {read:,.0f} MB/s, peak {target.peak_mib():.0f} MiB a node")
         print(f"before: peak {before_mib:.0f} MiB")
 

@@ -101,8 +101,8 @@ def _delete(s3: Any, first: int) -> None:
     """Delete a batch, and retry what an overloaded machine did not delete in time."""
     keys = [{"Key": _key(number)} for number in range(first, first + BATCH)]
     while keys:
-        answer = s3.delete_objects(Bucket=QUEUE, Delete={"Objects": keys, "Quiet": True})
-        keys = [{"Key": error["Key"]} for error in answer.get("Errors", [])]
+        response = s3.delete_objects(Bucket=QUEUE, Delete={"Objects": keys, "Quiet": True})
+        keys = [{"Key": error["Key"]} for error in response.get("Errors", [])]
 
 
 def _page_s(s3: Any, bucket: str) -> float:

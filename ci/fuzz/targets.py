@@ -57,8 +57,8 @@ class Target(msgspec.Struct, frozen=True):
         try:
             self.read(fuzzed)
         except AmberioError as error:
-            answer = error_responses.answer(error)
-            if 400 <= answer.status < 500 or answer.status in (304, 501):
+            response = error_responses.answer(error)
+            if 400 <= response.status < 500 or response.status in (304, 501):
                 error_responses.error_xml(error, "/", "id")
                 return False
             raise

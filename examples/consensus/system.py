@@ -82,11 +82,11 @@ class LeaderClient(Client):
 
 def request(node: Node, command: str) -> object:
     """The key's value after this command. Raises Refused if the node is not the leader, or OSError."""
-    with socket.create_connection(node.address, TIMEOUT_S) as connection, connection.makefile() as answers:
+    with socket.create_connection(node.address, TIMEOUT_S) as connection, connection.makefile() as responses:
         connection.sendall(f"{command}\n".encode())
-        answer = answers.readline()
-    if answer == "refused\n":
+        response = responses.readline()
+    if response == "refused\n":
         raise Refused(f"{node.name} is not the leader")
-    if not answer.endswith("\n"):
+    if not response.endswith("\n"):
         raise ConnectionResetError(f"{node.name} closed the connection")
-    return json.loads(answer)
+    return json.loads(response)

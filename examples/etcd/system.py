@@ -100,15 +100,15 @@ class EtcdClient(Client):
 
     def _post(self, path: str, request: object) -> HTTPResponse:
         self._connection.request("POST", f"/v3/{path}", json.dumps(request))
-        answer = self._connection.getresponse()
-        if answer.status != 200:
-            raise OSError(answer.read().decode())
-        return answer
+        response = self._connection.getresponse()
+        if response.status != 200:
+            raise OSError(response.read().decode())
+        return response
 
     def _if(self, conditions: list[dict[str, Any]], **then: object) -> int | None:
         """A transaction. Returns its revision, or None if a condition is false."""
-        answer = self.ask("kv/txn", compare=conditions, success=[then])
-        return int(answer["header"]["revision"]) if answer.get("succeeded") else None
+        response = self.ask("kv/txn", compare=conditions, success=[then])
+        return int(response["header"]["revision"]) if response.get("succeeded") else None
 
     def _catch_up(self, key: str, after: int) -> list[list[int]]:
         newest = max((int(each["mod_revision"]) for each in self.ask("kv/range", key=key).get("kvs", [])), default=0)

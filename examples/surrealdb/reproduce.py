@@ -23,8 +23,8 @@ async def main(writers: str = "8", url: str = "") -> int:
             acknowledged = 0
             for _ in range(ATTEMPTS // int(writers)):
                 updates = [db.query_raw("UPDATE ONLY counter:one SET n += 1") for _ in range(int(writers))]
-                answers = [each["result"][0] for each in await asyncio.gather(*updates)]
-                returned = sorted(each["result"]["n"] for each in answers if each["status"] == "OK")
+                responses = [each["result"][0] for each in await asyncio.gather(*updates)]
+                returned = sorted(each["result"]["n"] for each in responses if each["status"] == "OK")
                 acknowledged += len(returned)
                 stored = (await db.query_raw("RETURN counter:one.n"))["result"][0]["result"]
                 if stored != acknowledged:

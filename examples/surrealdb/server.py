@@ -15,8 +15,8 @@ async def main(host: str, port: str, url: str) -> None:
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         async for line in reader:
-            (answer,) = (await db.query_raw(line.decode()))["result"]
-            writer.write(json.dumps([answer["status"], answer["result"]]).encode() + b"\n")
+            (response,) = (await db.query_raw(line.decode()))["result"]
+            writer.write(json.dumps([response["status"], response["result"]]).encode() + b"\n")
         writer.close()
 
     async with AsyncSurreal(url) as db:

@@ -178,26 +178,26 @@ class Guard:
         """Write below a name that is no bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(partial(self._buckets.require_unowned, name))
-        answer = await handle(request)
-        if answer.status in (200, 201):
+        response = await handle(request)
+        if response.status in (200, 201):
             try:
                 await self._buckets.require_unowned(name)
             except AmberioError as error:
                 raise OutcomeUnknown(f"written, but not confirmed to be outside any bucket: {error}") from error
-        return answer
+        return response
 
     async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Response:
         """Write into the bucket that the request was authorised for, however long the body takes to arrive."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(lambda: self._check_again(request, bucket))
         await self._reserve(request, bucket)
-        answer = await handle(request)
-        if answer.status in (200, 201):
-            assert isinstance(answer.body, bytes)
-            made = msgspec.json.decode(answer.body, type=_Made)
+        response = await handle(request)
+        if response.status in (200, 201):
+            assert isinstance(response.body, bytes)
+            made = msgspec.json.decode(response.body, type=_Made)
             if request.method == "PUT" or made.delete_marker:  # these keep the bucket from being deleted
                 await self._buckets.settle(bucket, made.path, made, request.request_id)
-        return answer
+        return response
 
     async def _check_again(self, request: Request, bucket: Bucket) -> None:
         await self._buckets.require_same(bucket)
@@ -252,13 +252,13 @@ def owners_expected(request: Request) -> Iterator[str]:
 async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer, key: str | None) -> Response:
     """As in S3, a client that may not list the key cannot tell a missing object from a forbidden one."""
     try:
-        answer = await handle(request)
+        response = await handle(request)
     except NeverWritten:
         authorizer.require_to_see_absence(key)
         raise
-    if answer.status == Deleted.status:
+    if response.status == Deleted.status:
         authorizer.require_to_see_absence(key)
-    return answer
+    return response
 
 
 def check_body(request: Request, payload: Payload) -> None:

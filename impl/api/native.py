@@ -181,10 +181,10 @@ class NativeApi:
             return _refused(request, path, condition, written)
         replayed = written.outcome == "replayed"
         etag = _quoted(written.etag)
-        answer = PutResponse(
+        response = PutResponse(
             path, written.slot, written.generation, etag, written.size_bytes, written.committed_replicas, replayed
         )
-        return json_response(200 if replayed else 201, answer, _version_headers(etag, written.generation))
+        return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
 
     async def _admitted(self, request: Request, path: str) -> bytes | BodySource:
         """The body to store. The guard has checked the quota for one whose length is known."""
@@ -215,7 +215,7 @@ class NativeApi:
         now = await self._node.head(path)
         made = now.at(written.version) if now is not None else None
         replayed, etag = written.outcome == "replayed", _quoted(written.etag)
-        answer = PutResponse(
+        response = PutResponse(
             path,
             written.slot,
             written.generation,
@@ -226,7 +226,7 @@ class NativeApi:
             spelled(written.version),
             None if made is None else blob_id(path, made),
         )
-        return json_response(200 if replayed else 201, answer, _version_headers(etag, written.generation))
+        return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
 
     async def delete(self, request: Request) -> Response:
         """Replace an object with a tombstone. Deleting it again is no error; deleting one that was never written is.
@@ -255,7 +255,7 @@ class NativeApi:
         if written.generation == 0 or await self._found_inherited(request, path, written):
             raise NeverWritten(f"{path!r} was never written")
         has_version = (bool(query) or written.marker) and written.outcome != "unchanged"
-        answer = DeleteResponse(
+        response = DeleteResponse(
             path,
             written.generation,
             written.committed_replicas,
@@ -263,7 +263,7 @@ class NativeApi:
             spelled(written.version) if has_version else None,
             has_version and written.marker,
         )
-        return json_response(200, answer, _version_headers(None, written.generation))
+        return json_response(200, response, _version_headers(None, written.generation))
 
     async def _found_inherited(self, request: Request, path: str, written: Written) -> bool:
         """Did a tenant's delete find only a tombstone that is older than its bucket?"""
@@ -361,7 +361,7 @@ class NativeApi:
         are_healthy = all(disk.status == "healthy" for disk in disks)
         lag = node.lag()
         archive = "away" if lag is not None and lag.trouble is not None else ""
-        answer = HealthResponse(
+        response = HealthResponse(
             "ok" if are_healthy and not archive else "degraded",
             node.node_id,
             node.cluster_id,
@@ -371,7 +371,7 @@ class NativeApi:
             node.membership().epoch,
             node.membership().slots_moving,
         )
-        return json_response(200, answer)
+        return json_response(200, response)
 
     async def nodes(self, request: Request) -> Response:
         """All nodes, with their status as seen from this one."""

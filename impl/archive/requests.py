@@ -72,7 +72,7 @@ class Requests:
         while True:
             attempt += 1
             try:
-                answer = await self._in_turn(operation, request)
+                response = await self._in_turn(operation, request)
             except _NotSent as why:
                 raise (doubt or why.error) from None
             except (ArchiveUnavailable, ArchiveThrottled, ArchiveCorrupted) as error:
@@ -88,7 +88,7 @@ class Requests:
                     raise InDoubt(f"{operation} may have been done, and now: {error}") from error
                 raise
             else:
-                return answer
+                return response
             self._metrics.retried(operation)
             await self._clock.sleep(wait_s)
 
@@ -127,7 +127,7 @@ class Requests:
         outcome = CANCELLED
         is_alive: bool | None = None
         try:
-            answer = await self._in_time(operation, request)
+            response = await self._in_time(operation, request)
             outcome, is_alive = OK, True
         except AmberioError as error:
             outcome, is_alive = error.code, not isinstance(error, ArchiveUnavailable)
@@ -141,7 +141,7 @@ class Requests:
             self._metrics.record(operation, outcome, now_s - began_s)
             if is_alive and outcome != ArchiveThrottled.code:
                 self._budget.answered()
-        return answer
+        return response
 
     async def _in_time(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         try:

@@ -132,12 +132,12 @@ class S3Bucket:
         given: dict[str, Any] = {"Prefix": prefix, "MaxKeys": limit}
         if after is not None:
             given["StartAfter"] = after
-        answer = await self._call("list_objects_v2", given)
+        response = await self._call("list_objects_v2", given)
         objects = tuple(
             Listed(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
-            for found in answer.get("Contents", ())
+            for found in response.get("Contents", ())
         )
-        if not answer["IsTruncated"]:
+        if not response["IsTruncated"]:
             return Page(objects, None)
         if not objects:
             raise ArchiveUnavailable("list_objects: an empty page that is not the last; ask again")
@@ -145,8 +145,8 @@ class S3Bucket:
 
     async def create_upload(self, key: str, label: Label) -> str:
         given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
-        answer = await self._call("create_multipart_upload", given)
-        return str(answer["UploadId"])
+        response = await self._call("create_multipart_upload", given)
+        return str(response["UploadId"])
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         given = {"Key": key, "UploadId": upload, "PartNumber": number, "Body": body, "ChecksumSHA256": _base64(sha256)}
@@ -160,9 +160,9 @@ class S3Bucket:
             for part in parts
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
-        answer = await self._call("complete_multipart_upload", given)
+        response = await self._call("complete_multipart_upload", given)
         self._sending.pop(upload, None)
-        return _etag(answer)
+        return _etag(response)
 
     async def abort_upload(self, key: str, upload: str) -> None:
         # a part that arrives after the abort is stored, and billed
@@ -203,11 +203,11 @@ class S3Bucket:
     def _get(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
         end_s = self._clock.monotonic_s() + self._attempt_s
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(Condition(if_match))}
-        answer = self._ask("get_object", given)
-        about = _archived(key, answer)
+        response = self._ask("get_object", given)
+        about = _archived(key, response)
         piece = bytearray()
         try:
-            with contextlib.closing(answer["Body"]) as body:
+            with contextlib.closing(response["Body"]) as body:
                 for chunk in body.iter_chunks(READ_BYTES):
                     piece += chunk
                     if self._clock.monotonic_s() > end_s:

@@ -68,8 +68,8 @@ def quota(
     """Replace a bucket's quota. Writes beyond it are refused; nothing is deleted."""
     if none != (bytes_max is None and objects is None):
         raise typer.BadParameter("give --size, --objects or both; or else --none")
-    answer = session.admin("PUT", f"/buckets/{bucket}/quota", bytes_max=bytes_max, objects_max=objects)
-    session.show(answer, f"quota of {bucket}: {_quota(answer)}")
+    response = session.admin("PUT", f"/buckets/{bucket}/quota", bytes_max=bytes_max, objects_max=objects)
+    session.show(response, f"quota of {bucket}: {_quota(response)}")
 
 
 def _quota(quota: Mapping[str, int | None]) -> str:

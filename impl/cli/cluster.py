@@ -36,13 +36,13 @@ def status(session: Session) -> None:
 def reload(session: Session) -> None:
     """Have all nodes read their configuration, keys and certificates again."""
     nodes, is_whole = reports(session)
-    answers = {node: session.admin("POST", f"/nodes/{node}/reload") for node in nodes}
+    responses = {node: session.admin("POST", f"/nodes/{node}/reload") for node in nodes}
     rows = [
-        (node, "; ".join(answer["refused"]) or "reloaded", ", ".join(answer["restart_needed"]) or None)
-        for node, answer in answers.items()
+        (node, "; ".join(response["refused"]) or "reloaded", ", ".join(response["restart_needed"]) or None)
+        for node, response in responses.items()
     ]
-    session.show(answers, table(("node", "result", "needs a restart"), rows))
-    raise typer.Exit(0 if is_whole and not any(answer["refused"] for answer in answers.values()) else 1)
+    session.show(responses, table(("node", "result", "needs a restart"), rows))
+    raise typer.Exit(0 if is_whole and not any(response["refused"] for response in responses.values()) else 1)
 
 
 @command(app, "cluster restart")

@@ -71,21 +71,21 @@ class Channel:
         self, kind: Kind, payload: bytes, timeout_s: float, chunks: Sequence[bytes | memoryview] = ()
     ) -> Frame:
         """Send a request and wait for the frame that answers it. Raises AmberioError."""
-        answer: asyncio.Future[Frame | AmberioError] = asyncio.get_running_loop().create_future()
+        response: asyncio.Future[Frame | AmberioError] = asyncio.get_running_loop().create_future()
 
         def settle(received: Frame | AmberioError) -> None:
-            if not answer.done():
-                answer.set_result(received)
+            if not response.done():
+                response.set_result(received)
 
         link = self._link
         request_id = self.ask(kind, payload, self._endpoint.clock.monotonic_s() + timeout_s, settle)
         if kind is Kind.PUT_PART and request_id is not None and link is not None:
             sending = asyncio.ensure_future(link.send_part(kind, request_id, payload, chunks))
             # a node that stops reading must not hold the part for longer than the answer may take
-            await asyncio.wait((sending, answer), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((sending, response), return_when=asyncio.FIRST_COMPLETED)
             if not sending.done():
                 sending.cancel()
-        received = await answer
+        received = await response
         if isinstance(received, AmberioError):
             raise received
         if received[0] is Kind.FAILED:
@@ -221,10 +221,10 @@ class Channel:
         try:
             async with asyncio.timeout(HANDSHAKE_S):
                 await endpoint.network.dial(lambda: dialled, *self._address)
-                answer, seals = await dialled.done
-                endpoint.disk_generations.admit(self._node, answer.disk_generation)
-                if endpoint.disk_generations.must_record(self._node, answer.disk_generation):
-                    await endpoint.disk_generations.learn(self._node, answer.disk_generation)
+                response, seals = await dialled.done
+                endpoint.disk_generations.admit(self._node, response.disk_generation)
+                if endpoint.disk_generations.must_record(self._node, response.disk_generation):
+                    await endpoint.disk_generations.learn(self._node, response.disk_generation)
                 if dialled.transport.is_closing():
                     # the finished handshake got the close event, so the link would never see it
                     raise PeerError("it closed the connection right after the handshake")
@@ -233,7 +233,7 @@ class Channel:
             raise
         link = Link(endpoint, self._received, self._gone, seals)
         self._lost = asyncio.Event()
-        self._link, self._disk_generation, self._incarnation = link, answer.disk_generation, answer.incarnation
+        self._link, self._disk_generation, self._incarnation = link, response.disk_generation, response.incarnation
         dialled.confirm(seals)
         dialled.transport.set_protocol(link)
         link.opened(dialled.transport, dialled.leftover)

@@ -129,15 +129,15 @@ class Peers:
 
     async def put_shard(self, node: str, header: wire.PartHeader, chunks: Sequence[bytes], timeout_s: float) -> str:
         """Like `put_part`; returns the node's trace event."""
-        answer = await self._bulk[node].converse(Kind.PUT_PART, wire.encode(header), timeout_s, chunks)
-        return wire.decode_stored(answer[2]).event
+        response = await self._bulk[node].converse(Kind.PUT_PART, wire.encode(header), timeout_s, chunks)
+        return wire.decode_stored(response[2]).event
 
     async def get_shard(self, node: str, slot: int, name: str, timeout_s: float) -> tuple[str, list[bytes]]:
         """Like `get_part`; returns the seal that the node vouches for, and the file."""
-        answer = await self._bulk[node].converse(
+        response = await self._bulk[node].converse(
             Kind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
         )
-        return wire.decode_part(answer[2]).digest, answer[3]
+        return wire.decode_part(response[2]).digest, response[3]
 
     async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
         """Send a call, and return its answer; a brief one does not wait behind parts. Raises PeerError."""
@@ -149,13 +149,13 @@ class Peers:
 
     async def scan(self, node: str, scan: wire.Scan, timeout_s: float) -> Rows:
         """A node's own registers in a range of paths, without bodies; raises PeerError."""
-        answer = await self._bulk[node].converse(Kind.SCAN, wire.encode(scan), timeout_s)
-        return wire.decode_rows(answer[2])
+        response = await self._bulk[node].converse(Kind.SCAN, wire.encode(scan), timeout_s)
+        return wire.decode_rows(response[2])
 
     async def at(self, node: str, paths: list[str], timeout_s: float) -> Rows:
         """A node's own registers of these paths, without bodies; of tombstones only the ballots. Raises PeerError."""
-        answer = await self._bulk[node].converse(Kind.AT, wire.encode(wire.At(paths)), timeout_s)
-        return wire.decode_rows(answer[2])
+        response = await self._bulk[node].converse(Kind.AT, wire.encode(wire.At(paths)), timeout_s)
+        return wire.decode_rows(response[2])
 
     async def lacking(self, node: str, deletions: Sequence[tuple[str, Ballot]], timeout_s: float) -> list[str]:
         """The paths of those deletions that a node has not accepted, at these ballots; raises PeerError."""
@@ -164,16 +164,16 @@ class Peers:
 
     async def digests(self, node: str, timeout_s: float) -> dict[int, int]:
         """The digest of each of a node's slots in which something is accepted; raises PeerError."""
-        answer = await self._bulk[node].converse(Kind.DIGESTS, b"", timeout_s)
-        return wire.decode_digests(answer[2]).digests
+        response = await self._bulk[node].converse(Kind.DIGESTS, b"", timeout_s)
+        return wire.decode_digests(response[2]).digests
 
     async def accepted(
         self, node: str, slots: list[int], after: str | None, limit: int, timeout_s: float
     ) -> AcceptedPage:
         """What a node has accepted in these slots, of its next `limit` registers after a path; raises PeerError."""
         payload = wire.encode(wire.Accepted(slots, after, limit))
-        answer = await self._bulk[node].converse(Kind.ACCEPTED, payload, timeout_s)
-        return wire.decode_ballots(answer[2])
+        response = await self._bulk[node].converse(Kind.ACCEPTED, payload, timeout_s)
+        return wire.decode_ballots(response[2])
 
     def report_archived(self, nodes: Sequence[str], archived: Archived) -> None:
         """Send each of `nodes` a message that needs no answer; unreachable nodes miss it."""
@@ -233,8 +233,8 @@ class Peers:
 
     async def known(self, node: str, request: wire.Known, timeout_s: float) -> wire.KnownPage:
         """A page of the paths that a node knows; raises PeerError."""
-        answer = await self._bulk[node].converse(Kind.KNOWN, wire.encode(request), timeout_s)
-        return wire.decode_known_page(answer[2])
+        response = await self._bulk[node].converse(Kind.KNOWN, wire.encode(request), timeout_s)
+        return wire.decode_known_page(response[2])
 
     def leave_earlier(self, node: str, disk_generation: int) -> None:
         """Close the links to a node that were opened in earlier lives; pending requests fail."""

@@ -61,12 +61,12 @@ class Vault:
         try:
             async with asyncio.timeout(self._settings.timeout_s):  # includes the wait for a thread
                 loop = asyncio.get_running_loop()
-                status, answer = await loop.run_in_executor(self._threads, self._post, target, fields)
+                status, response = await loop.run_in_executor(self._threads, self._post, target, fields)
         except self._failures as error:  # only its type: its text may quote the token
             raise KeyUnavailable(f"Vault cannot be asked ({type(error).__name__}); check encryption.vault") from None
-        if status == 200 and len(answer.key.plaintext) == _KEY_BYTES:
-            return answer.key
-        text = f"Vault answered {target} with {status}: {' '.join(' '.join(answer.errors).split())[:200]}"
+        if status == 200 and len(response.key.plaintext) == _KEY_BYTES:
+            return response.key
+        text = f"Vault answered {target} with {status}: {' '.join(' '.join(response.errors).split())[:200]}"
         raise NoSuchMasterKey(text) if status == 400 else KeyUnavailable(text)
 
     def _post(self, target: str, fields: dict[str, str]) -> tuple[int, _Response]:

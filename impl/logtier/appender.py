@@ -28,12 +28,12 @@ class Appender:
         """The answer of `Log.append`. Raises as that does, and Overloaded."""
         if self._waiting_bytes >= WAITING_BYTES_MAX:
             raise Overloaded("too much is waiting for the log; slow down")
-        answer = asyncio.get_running_loop().create_future()
-        self._waiting.append((proposal, answer))
+        response = asyncio.get_running_loop().create_future()
+        self._waiting.append((proposal, response))
         self._waiting_bytes += len(proposal.payload)
         if self._sending is None or self._sending.done():
             self._sending = asyncio.create_task(self._send_all())
-        seq: int = await answer
+        seq: int = await response
         return seq
 
     def close(self) -> None:
@@ -45,9 +45,9 @@ class Appender:
             batch = self._take()
             try:
                 seqs = await self._log.append([proposal for proposal, _ in batch], self._bytes_max)
-                for (_, answer), seq in zip(batch, seqs, strict=True):
-                    if not answer.done():
-                        answer.set_result(seq)
+                for (_, response), seq in zip(batch, seqs, strict=True):
+                    if not response.done():
+                        response.set_result(seq)
             except AmberioError as error:
                 _fail(batch, error)
                 while self._waiting:  # or each batch would wait for a timeout of its own
@@ -65,6 +65,6 @@ class Appender:
 
 
 def _fail(batch: list[_Waiting], error: AmberioError) -> None:
-    for _, answer in batch:
-        if not answer.done():
-            answer.set_exception(error)
+    for _, response in batch:
+        if not response.done():
+            response.set_exception(error)

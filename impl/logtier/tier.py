@@ -159,13 +159,13 @@ class Tier:
             for attempt in range(ATTEMPTS_MAX):
                 at = await self.now() if attempt else await self._guess()
                 try:
-                    value, answer = decide(await self.read(key, at))
+                    value, response = decide(await self.read(key, at))
                 except HistoryExpired:
                     continue
                 if value is None and attempt:  # a refusal on a guess does not count, as no log has checked it
-                    return at, answer
+                    return at, response
                 if value is not None and (seq := await self._append(key, at, value)) != CONFLICT:
-                    return seq, answer
+                    return seq, response
                 await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
         finally:
             turn.release()

@@ -69,7 +69,7 @@ class RealDeliveryClient:
                     await write(bytes(piece))
 
         try:
-            answer = await self._client.fetch(
+            response = await self._client.fetch(
                 url,
                 method=method,
                 headers={**headers, "content-length": str(body.size_bytes)},
@@ -84,7 +84,7 @@ class RealDeliveryClient:
             )
         except (HTTPClientError, OSError, ValueError) as error:
             raise TargetUnavailable(f"the target {target.name} does not answer: {error}") from error
-        return Reply(answer.code, {name.lower(): value for name, value in answer.headers.items()}, answer.body)
+        return Reply(response.code, {name.lower(): value for name, value in response.headers.items()}, response.body)
 
 
 def _signed(target: Target, method: str, url: str, headers: Mapping[str, str], sha256: str) -> dict[str, str]:

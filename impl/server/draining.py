@@ -36,14 +36,14 @@ def set_draining(config: Path, node_id: str, *, wanted: bool, wait_s: float, as_
         found = request("GET")
         if found.node_id != node_id:
             raise ConfigError(f"{address} is node {found.node_id}, not {node_id}; check its advertise_addr")
-        answer = request("POST", msgspec.json.encode(DrainRequest(wanted)))
+        response = request("POST", msgspec.json.encode(DrainRequest(wanted)))
         end_s = clock.monotonic_s() + wait_s
-        while wanted and answer.requests and clock.monotonic_s() < end_s:
-            shown.update(f"{node_id}: {answer.requests} requests under way")
+        while wanted and response.requests and clock.monotonic_s() < end_s:
+            shown.update(f"{node_id}: {response.requests} requests under way")
             time.sleep(LOOK_S)
-            answer = request("GET")
-    print(msgspec.json.encode(answer).decode() if as_json else _summary(answer))
-    return 1 if wanted and answer.requests else 0
+            response = request("GET")
+    print(msgspec.json.encode(response).decode() if as_json else _summary(response))
+    return 1 if wanted and response.requests else 0
 
 
 def _summary(answer: DrainResponse) -> str:

@@ -103,8 +103,8 @@ async def _report_end(
         for line in _last_lines(child.log, serving.result()[child.node_id] if serving.done() else 0):
             complain(f"  {child.log.name}: {line}")
     if serving.done():
-        answers = await asyncio.gather(*(asyncio.to_thread(_status, each.address) for each in children))
-        running = sum(status is not None for status in answers)
+        responses = await asyncio.gather(*(asyncio.to_thread(_status, each.address) for each in children))
+        running = sum(status is not None for status in responses)
         complain(f"{outlook(running, len(children), replication)}; to start it again: {shlex.join(child.command)}")
 
 
@@ -143,10 +143,10 @@ async def _wait_until_all_serve(children: Sequence[Child]) -> Mapping[str, int]:
 def _status(address: Address) -> int | None:
     """The status of a node's health check; None if no node answers."""
     try:
-        answer = urllib3.request("GET", f"http://{address}{HEALTH}", timeout=RESPONSE_S, retries=False)
+        response = urllib3.request("GET", f"http://{address}{HEALTH}", timeout=RESPONSE_S, retries=False)
     except urllib3.exceptions.HTTPError:
         return None
-    return answer.status if answer.headers.get("Server") == "amberio" else None
+    return response.status if response.headers.get("Server") == "amberio" else None
 
 
 async def _end(children: Sequence[Child], stop: StopSignals) -> None:

@@ -183,11 +183,11 @@ def vault(tmp_path: Path) -> Iterator[str]:
 @pytest.mark.deep
 def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp_path: Path) -> None:
     def ask(target: str, **fields: object) -> Any:
-        answer = urllib3.request(
+        response = urllib3.request(
             "POST", f"{vault}/v1/{target}", json=fields, headers={"X-Vault-Token": "root"}, timeout=30
         )
-        assert answer.status < 300, answer.data
-        return answer
+        assert response.status < 300, response.data
+        return response
 
     ask("sys/mounts/transit", type="transit")
     ask("transit/keys/payroll")

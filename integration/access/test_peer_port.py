@@ -124,15 +124,15 @@ def test_only_who_has_a_certificate_of_the_clusters_authority_is_answered_at_the
     files = {"nobody": None, "stranger": of_an_authority(tmp_path, "other"), "node": nodes.files}[who]
     if files is not None:
         context.load_cert_chain(files["certificate_file"], files["key_file"])
-    answer = b""
+    response = b""
     with socket.create_connection(("127.0.0.1", nodes.peer_ports["n1"]), timeout=10) as plain:
         try:
             with context.wrap_socket(plain) as wrapped:
                 wrapped.sendall(b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: x\r\n\r\n")
-                answer = wrapped.recv(100)
+                response = wrapped.recv(100)
         except (ssl.SSLError, ConnectionError):
             pass
-    assert answer.startswith(b"HTTP/1.1 200") == (who == "node")
+    assert response.startswith(b"HTTP/1.1 200") == (who == "node")
 
 
 def test_operators_reach_nodes_by_the_same_way(nodes: ApartNodes, tmp_path: Path) -> None:

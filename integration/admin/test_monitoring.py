@@ -54,8 +54,8 @@ def prometheus(directory: Path, jobs: Mapping[str, Sequence[int]]) -> Iterator[s
 def has_data(url: str, query: str) -> bool:
     """Does the query return a number? False while Prometheus starts."""
     try:
-        with urlopen(f"{url}/api/v1/query?{urlencode({'query': query})}", timeout=TIMEOUT_S) as answer:
-            return any(math.isfinite(float(each["value"][1])) for each in json.load(answer)["data"]["result"])
+        with urlopen(f"{url}/api/v1/query?{urlencode({'query': query})}", timeout=TIMEOUT_S) as response:
+            return any(math.isfinite(float(each["value"][1])) for each in json.load(response)["data"]["result"])
     except HTTPError as error:
         assert error.code == 503, (query, error.read())
     except OSError:

@@ -129,8 +129,8 @@ def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell
         os.kill(nodes[1], signal.SIGKILL)
         cluster.wait_until_printed("no quorum is left: nothing can be read or written until one is started again")
         read = re.findall("^  (curl.*)$", cluster.printed, re.MULTILINE)[1]
-        answer = subprocess.run(["bash", "-c", read], env=shell, capture_output=True, text=True).stdout
-        assert "could be reached" in answer and "written" not in answer, "it was a read"
+        response = subprocess.run(["bash", "-c", read], env=shell, capture_output=True, text=True).stdout
+        assert "could be reached" in response and "written" not in response, "it was a read"
         assert cluster.interrupt() == 0
         assert not any(Path(f"/proc/{node}").exists() for node in nodes)
     port = int(re.findall(r"127\.0\.0\.1:(\d+)", cluster.printed)[1])

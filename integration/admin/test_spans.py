@@ -51,14 +51,14 @@ def test_span_log_and_trace_of_a_request_name_each_other(tmp_path: Path, collect
     nodes = GrpcNodes(tmp_path, 1, trace=True, more=more)
     with running(nodes):
         assert nodes.ask("n1", "PUT", "/bucket", b"", within(NOT_SAMPLED, "00")).status == 200
-        answer = nodes.ask("n1", "PUT", "/bucket/http?x-id=hidden", b"", within(BY_HTTP))
+        response = nodes.ask("n1", "PUT", "/bucket/http?x-id=hidden", b"", within(BY_HTTP))
         nodes.grpc("n1", within(BY_GRPC)).call("PutObject", "bucket/grpc")
         assert nodes.stop("n1") == 0
     by_trace = {span.trace_id.hex(): span for span in spans}
     logged = {line.get("trace_id"): line for line in map(json.loads, nodes.log("n1").splitlines())}
     lines = map(json.loads, (tmp_path / "traces/n1.1.ndjson").read_text().splitlines())
     traced = {f"n1.1.{line['seq']}": line for line in lines}
-    assert logged[BY_HTTP]["request_id"] == answer.headers["x-amz-request-id"]
+    assert logged[BY_HTTP]["request_id"] == response.headers["x-amz-request-id"]
     for trace_id, path in ((BY_HTTP, "bucket/http"), (BY_GRPC, "bucket/grpc")):
         span, line = by_trace[trace_id], logged[trace_id]
         assert (span.name, span.parent_span_id.hex()) == ("s3_put_object", PARENT)

@@ -62,9 +62,9 @@ def raw(nodes: Nodes, sent: bytes, *, close: bool = False) -> bytes:
 
 
 def test_headers_over_their_bound_are_refused(nodes: Nodes) -> None:
-    answer = raw(nodes, b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: x\r\nx-long: " + b"a" * 40_000 + b"\r\n\r\n")
-    assert answer.startswith(b"HTTP/1.1 431 ")
-    assert b"HeaderTooLarge" in answer
+    response = raw(nodes, b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: x\r\nx-long: " + b"a" * 40_000 + b"\r\n\r\n")
+    assert response.startswith(b"HTTP/1.1 431 ")
+    assert b"HeaderTooLarge" in response
 
 
 def test_bytes_that_are_not_http_get_status_400(nodes: Nodes) -> None:

@@ -277,9 +277,9 @@ def test_the_protocol_is_recognised_if_its_first_byte_comes_alone(nodes: GrpcNod
         connection.sendall(opening[:1])
         time.sleep(0.05)
         connection.sendall(opening[1:])
-        answer = connection.recv(100)
+        response = connection.recv(100)
     settings_frame = 4
-    assert answer[3] == settings_frame if opening.startswith(b"PRI") else answer.startswith(b"HTTP/1.1 405")
+    assert response[3] == settings_frame if opening.startswith(b"PRI") else response.startswith(b"HTTP/1.1 405")
 
 
 @pytest.mark.clients

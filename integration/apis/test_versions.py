@@ -33,12 +33,12 @@ def get(nodes: Nodes, node: str, path: str, query: str) -> Reply:
 
 def test_every_version_is_read_on_every_node_by_the_generation_that_made_it(nodes: Nodes) -> None:
     made = [put(nodes, NODES[number % 3], "kept", b"%d" % number) for number in range(5)]
-    assert [answer["version"] for answer in made] == ["1", "2", "3", "4", "5"]
+    assert [response["version"] for response in made] == ["1", "2", "3", "4", "5"]
     for node in NODES:
-        for number, answer in enumerate(made):
-            reply = get(nodes, node, "kept", f"?version={answer['version']}")
+        for number, response in enumerate(made):
+            reply = get(nodes, node, "kept", f"?version={response['version']}")
             assert (reply.status, reply.body) == (200, b"%d" % number)
-            assert reply.headers["x-amberio-blob-id"] == answer["blob_id"]
+            assert reply.headers["x-amberio-blob-id"] == response["blob_id"]
     assert nodes.get("n1", "kept").body == b"4"
 
 

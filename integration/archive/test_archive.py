@@ -175,8 +175,8 @@ class Conformance(RuleBasedStateMachine):
         given = body if cut is None and lie != "breaks" else chunks(body, cut or 7, breaks=lie == "breaks")
         expected = {"digest": ArchiveCorrupted, "breaks": Broken}.get(lie, BodyCutShort)
         try:
-            answer = self.run(self.archive.put(key, given, **digests))
-            assert isinstance(answer, (ArchiveUnavailable, ArchiveThrottled)), "a lie was believed"
+            response = self.run(self.archive.put(key, given, **digests))
+            assert isinstance(response, (ArchiveUnavailable, ArchiveThrottled)), "a lie was believed"
         except expected:
             pass
 
@@ -186,14 +186,14 @@ class Conformance(RuleBasedStateMachine):
         old = self.may_be(key)
         conditions = self.conditions(key, when)
         try:
-            answer = self.run(self.archive.delete(key, **conditions))
+            response = self.run(self.archive.delete(key, **conditions))
         except ArchiveChanged:
             self.model[key] = [each for each in old if not fits(each, conditions) or is_guessed(each, conditions)]
             assert self.model[key], "refused, though the condition holds"
             return
-        if isinstance(answer, ArchiveThrottled):
+        if isinstance(response, ArchiveThrottled):
             return
-        if isinstance(answer, ArchiveUnavailable):
+        if isinstance(response, ArchiveUnavailable):
             self.model[key] = [*old, None]
             return
         assert any(fits(each, conditions) for each in old), "done, though the condition does not hold"
@@ -253,8 +253,8 @@ class Conformance(RuleBasedStateMachine):
     def get_with_another_etag(self, pick: int) -> None:
         key = self.key(pick)
         with pytest.raises((ArchiveChanged, NotInArchive)):
-            answer = self.run(self.archive.get(key, if_match="0" * 32))
-            if isinstance(answer, Exception):
+            response = self.run(self.archive.get(key, if_match="0" * 32))
+            if isinstance(response, Exception):
                 raise ArchiveChanged("in trouble")
 
     @rule(

@@ -357,11 +357,11 @@ def test_threads_that_nobody_waits_for_any_more_count_too(moto: Moto) -> None:
         archive = await open_moto(moto, replace(ONCE, in_flight_max=2, attempt_s=0.05))
         released = hold_requests(moto)
         moto.most = 0
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(archive.put(f"k{number}", b"body") for number in range(8)), return_exceptions=True
         )
         released.set()
-        assert all(isinstance(answer, ArchiveUnavailable) for answer in answers)
+        assert all(isinstance(response, ArchiveUnavailable) for response in responses)
         await archive.close()
         assert moto.most <= 2
 

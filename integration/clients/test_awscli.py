@@ -118,8 +118,8 @@ def test_a_large_object_is_copied_in_parts_moved_read_in_ranges_and_lent_by_a_ur
     assert reply["ContentRange"] == f"bytes {start}-{start + length - 1}/{size}"
     assert (tmp_path / "piece").read_bytes() == (tmp_path / "up").read_bytes()[start : start + length]
     lent = aws(url, "s3", "presign", f"{there}/a+b//c d", "--expires-in", "60").strip()
-    with urllib.request.urlopen(lent) as answer:
-        assert answer.read() == (tmp_path / "up").read_bytes()
+    with urllib.request.urlopen(lent) as response:
+        assert response.read() == (tmp_path / "up").read_bytes()
     output = aws(url, "s3", "ls", "--recursive", "--summarize", f"{there}/")
     assert "Total Objects: 2" in output and f"Total Size: {2 * size}" in output
     aws(url, "s3", "rb", "--force", there)

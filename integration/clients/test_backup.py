@@ -39,8 +39,8 @@ def named(s3: Any, bucket: str, kind: str) -> list[dict[str, str]]:
 def attack(s3: Any, bucket: str) -> None:
     """Try to remove every version, and then hide all objects behind delete markers."""
     versions = named(s3, bucket, "Versions")
-    answer = s3.delete_objects(Bucket=bucket, Delete={"Objects": versions}, BypassGovernanceRetention=True)
-    assert {error["Code"] for error in answer["Errors"]} == {"AccessDenied"}
+    response = s3.delete_objects(Bucket=bucket, Delete={"Objects": versions}, BypassGovernanceRetention=True)
+    assert {error["Code"] for error in response["Errors"]} == {"AccessDenied"}
     s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": version["Key"]} for version in versions]})
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 

@@ -83,8 +83,8 @@ def test_forms(nodes: TlsNodes) -> None:
         form = nodes.client().generate_presigned_post(
             **AT, Fields=fields, Conditions=[dict([each]) for each in fields.items()]
         )
-        answer = urllib3.request("POST", form["url"], fields=form["fields"] | {"file": ("name", body)}, timeout=30)
-        assert (answer.status, answer.headers.get(name)) == (status, value if body == BODY else None), answer.data
+        response = urllib3.request("POST", form["url"], fields=form["fields"] | {"file": ("name", body)}, timeout=30)
+        assert (response.status, response.headers.get(name)) == (status, value if body == BODY else None), response.data
 
 
 def test_each_setting_of_the_client(nodes: TlsNodes) -> None:

@@ -74,10 +74,10 @@ def test_objects_are_described_copied_composed_listed_lent_and_removed(
     assert (seen["metadata"], seen["content_type"], seen["size_bytes"]) == ("us", "text/x-ours", 5 * MIB)
     assert sorted(seen["listed"]) == [["composed", False], ["copy/", True], ["folder/", True], ["top", False]]
     whole = (tmp_path / "up").read_bytes()
-    with urllib.request.urlopen(seen["lent"]) as answer:
-        assert answer.read() == 2 * whole
-    with urllib.request.urlopen(urllib.request.Request(seen["wanted"], data=b"lent", method="PUT")) as answer:
-        assert answer.status == 200
+    with urllib.request.urlopen(seen["lent"]) as response:
+        assert response.read() == 2 * whole
+    with urllib.request.urlopen(urllib.request.Request(seen["wanted"], data=b"lent", method="PUT")) as response:
+        assert response.status == 200
     assert seen["refused"] == 0 and seen["left"] == ["composed", "copy//of"]
     got = place.client().get_object(Bucket=bucket, Key="lent for a put")
     assert got["Body"].read() == b"lent"

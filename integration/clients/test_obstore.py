@@ -56,8 +56,8 @@ def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(p
     assert seen["prefixes"] == ["folder/deep"] and seen["objects"] == sorted(keys[:5])
     assert seen["attributes"]["Content-Type"] == "text/x-ours" and seen["attributes"]["made-by"] == "us"
     assert (seen["renamed"], seen["size"], seen["left"]) == (keys[0], len(keys[0]), ["renamed"])
-    with urllib.request.urlopen(seen["lent"]) as answer:
-        assert answer.read() == keys[0].encode()
+    with urllib.request.urlopen(seen["lent"]) as response:
+        assert response.read() == keys[0].encode()
 
 
 @on_three_nodes

@@ -124,9 +124,9 @@ def test_reads_at_random_through_a_file_system_bring_the_bytes_that_are_there(
         connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
         for start, length in pieces:
             connection.request("GET", "/large", headers={"Range": f"bytes={start}-{start + length - 1}"})
-            answer = connection.getresponse()
+            response = connection.getresponse()
             file.seek(start)
-            assert answer.status == 206 and answer.read() == file.read(length)
+            assert response.status == 206 and response.read() == file.read(length)
         connection.close()
 
 
@@ -145,9 +145,9 @@ def test_an_object_is_copied_there_renamed_read_in_pieces_and_lent_by_a_url(
            "down", cwd=tmp_path)  # fmt: skip
     assert md5_of(tmp_path / "down") == md5
     request = urllib.request.Request(lent, headers={"Range": f"bytes={start}-{start + length - 1}"})
-    with urllib.request.urlopen(request) as answer, (tmp_path / "up").open("rb") as file:
+    with urllib.request.urlopen(request) as response, (tmp_path / "up").open("rb") as file:
         file.seek(start)
-        assert answer.status == 206 and answer.read() == file.read(length)
+        assert response.status == 206 and response.read() == file.read(length)
     assert rclone(url, "hashsum", "MD5", f"{there}/moved", cwd=tmp_path).split()[0] == md5
     rclone(url, "purge", there, cwd=tmp_path)
     assert bucket not in rclone(url, "lsd", "s3:", cwd=tmp_path)

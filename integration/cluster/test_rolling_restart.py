@@ -68,12 +68,12 @@ class Client:
         node = choice[(self._name + self.rounds) % len(choice)]
         url = f"http://127.0.0.1:{self._nodes.ports[node]}{blob(path)}"
         try:
-            answer = self._pool.request(method, url, body=BODY if method == "PUT" else None)
+            response = self._pool.request(method, url, body=BODY if method == "PUT" else None)
         except urllib3.exceptions.HTTPError as error:
             self.failures.append(f"{method} {path} at {node}: {error!r}")
             return
-        if answer.status != expected:
-            self.failures.append(f"{method} {path} at {node}: {answer.status} {answer.data[:300]!r}")
+        if response.status != expected:
+            self.failures.append(f"{method} {path} at {node}: {response.status} {response.data[:300]!r}")
 
 
 @contextmanager

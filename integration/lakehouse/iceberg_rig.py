@@ -73,9 +73,9 @@ class Lake(Iam):
         sent = {name.lower().replace("_", "-").encode(): value.encode() for name, value in headers.items()}
         request = Request(method, f"/iceberg/v1{path}", query, sent, "r")
         request.body = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
-        answer = await self.iceberg.handle(request)
-        assert isinstance(answer.body, bytes)
-        return Reply(answer.status, json.loads(answer.body or b"{}"), dict(answer.headers))
+        response = await self.iceberg.handle(request)
+        assert isinstance(response.body, bytes)
+        return Reply(response.status, json.loads(response.body or b"{}"), dict(response.headers))
 
     async def ok(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Any:
         reply = await self.ask(line, body, who, **headers)

@@ -16,10 +16,10 @@ PART = 5 * 1024 * 1024
 
 
 def attributes(s3: Any, bucket: str, key: str, names: list[str], **more: Any) -> dict[str, Any]:
-    answer = s3.get_object_attributes(Bucket=bucket, Key=key, ObjectAttributes=names, **more)
-    assert answer.pop("LastModified") == s3.head_object(Bucket=bucket, Key=key)["LastModified"]
-    del answer["ResponseMetadata"]
-    return dict(answer)
+    response = s3.get_object_attributes(Bucket=bucket, Key=key, ObjectAttributes=names, **more)
+    assert response.pop("LastModified") == s3.head_object(Bucket=bucket, Key=key)["LastModified"]
+    del response["ResponseMetadata"]
+    return dict(response)
 
 
 def test_an_object_put_at_once_has_all_but_parts(s3: Any, bucket: str) -> None:

@@ -94,20 +94,20 @@ def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: S3Nodes, 
         name = next(_names)
         s3.create_bucket(Bucket=name)
         s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
-        answers: list[str] = []
+        responses: list[str] = []
         writers = [clients[(round_number + at) % len(clients)] for at in range(2)]
-        calls = [partial(_make_version, way, writer, name, answers) for writer in writers]
+        calls = [partial(_make_version, way, writer, name, responses) for writer in writers]
         deleter = clients[(round_number + 2) % len(clients)]
         codes = at_once(*calls, partial(_delete, deleter, name, after=round_number % 4))
         assert set(codes) <= {"", "404", "NoSuchBucket", "BucketNotEmpty"}, codes
-        assert len(answers) == codes[:2].count("")
+        assert len(responses) == codes[:2].count("")
         if not codes[2]:
-            assert not answers, f"round {round_number}: {codes}"
+            assert not responses, f"round {round_number}: {codes}"
             clients[-1].create_bucket(Bucket=name)
         for client in clients:
             listed = client.list_object_versions(Bucket=name)
             there = listed.get("Versions", []) + listed.get("DeleteMarkers", [])
-            assert sorted(entry["VersionId"] for entry in there) == sorted(answers)
+            assert sorted(entry["VersionId"] for entry in there) == sorted(responses)
 
 
 def _make_version(way: str, client: Any, bucket: str, answers: list[str]) -> None:
@@ -171,7 +171,7 @@ def test_who_sends_slowly_changes_nothing_in_the_next_bucket_of_that_name(nodes:
         bob.create_bucket(Bucket=name)
         etag = bob.put_object(Bucket=name, Key="k", Body=b"of bob")["ETag"]
         client.sendall(body[-1:])
-        answer = client.recv(65536)
-    assert answer.startswith(b"HTTP/1.1 404 ") and b"<Code>NoSuchBucket</Code>" in answer
+        response = client.recv(65536)
+    assert response.startswith(b"HTTP/1.1 404 ") and b"<Code>NoSuchBucket</Code>" in response
     assert bob.head_object(Bucket=name, Key="k")["ETag"] == etag
     assert bob.get_object_tagging(Bucket=name, Key="k")["TagSet"] == []

@@ -193,8 +193,8 @@ def test_an_error_with_an_unread_body_reaches_a_tls_client(nodes: TlsNodes) -> N
         context.wrap_socket(plain, server_hostname="127.0.0.1") as client,
     ):
         client.sendall(b"PUT /bucket/k HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n" + bytes(1000))
-        answer = client.recv(65536)
-        assert answer.startswith(b"HTTP/1.1 403 ") and b"Connection: close" in answer
+        response = client.recv(65536)
+        assert response.startswith(b"HTTP/1.1 403 ") and b"Connection: close" in response
     assert "Traceback" not in nodes.log("n1")
 
 
@@ -262,8 +262,8 @@ def test_nodes_do_not_meet_by_tls(nodes: TlsNodes) -> None:
         context.wrap_socket(plain, server_hostname="127.0.0.1") as client,
     ):
         client.sendall(b"GET /internal/v1/rpc HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: amberio\r\n\r\n")
-        answer = client.recv(65536)
-        assert answer.startswith(b"HTTP/1.1 400 ") and b"nodes do not meet by TLS" in answer
+        response = client.recv(65536)
+        assert response.startswith(b"HTTP/1.1 400 ") and b"nodes do not meet by TLS" in response
 
 
 def test_without_tls_the_tls_port_answers_nothing(nodes: TlsNodes) -> None:

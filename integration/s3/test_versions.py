@@ -43,9 +43,9 @@ def code_of(error: ClientError) -> str:
 
 def listed(s3: Any, bucket: str, **more: Any) -> list[tuple[str, str, bool, bool]]:
     """(key, version id, is it the latest, is it a delete marker), as listed."""
-    answer = s3.list_object_versions(Bucket=bucket, **more)
-    both = [(entry, False) for entry in answer.get("Versions", ())]
-    both += [(entry, True) for entry in answer.get("DeleteMarkers", ())]
+    response = s3.list_object_versions(Bucket=bucket, **more)
+    both = [(entry, False) for entry in response.get("Versions", ())]
+    both += [(entry, True) for entry in response.get("DeleteMarkers", ())]
     # boto3 separates the two; a test below checks the order between them, page by page
     return [(entry["Key"], entry["VersionId"], entry["IsLatest"], marker) for entry, marker in both]
 
@@ -239,8 +239,8 @@ def test_tags_and_acls_change_one_version_and_none_of_its_bytes(s3: Any, version
     assert (after["LastModified"], after["ETag"]) == (before["LastModified"], before["ETag"])
     s3.put_object_acl(Bucket=versioned, Key="k", VersionId=second, ACL="public-read")
     public = [
-        any(grant["Grantee"].get("URI", "").endswith("AllUsers") for grant in answer["Grants"])
-        for answer in (s3.get_object_acl(Bucket=versioned, Key="k", VersionId=version) for version in (first, second))
+        any(grant["Grantee"].get("URI", "").endswith("AllUsers") for grant in response["Grants"])
+        for response in (s3.get_object_acl(Bucket=versioned, Key="k", VersionId=version) for version in (first, second))
     ]
     assert public == [False, True]
     s3.delete_object_tagging(Bucket=versioned, Key="k", VersionId=first)

@@ -63,12 +63,12 @@ def test_a_row_that_rots_is_not_served_and_is_recovered(nodes: RottingNodes, wha
     path = written(nodes, f"read-{len(what)}")
     recovered = nodes.metric("n3", "amberio_registers_recovered_total")
     nodes.rot("n3", path, ROT[what])
-    answer = nodes.get("n3", path)
-    assert (answer.status, answer.body) == (200, BODY)
+    response = nodes.get("n3", path)
+    assert (response.status, response.body) == (200, BODY)
     wait_until(lambda: nodes.metric("n3", "amberio_registers_recovered_total") == recovered + 1)
     assert nodes.metric("n3", "amberio_registers_lost") == 0
-    answer = nodes.get("n3", path)
-    assert (answer.status, answer.body) == (200, BODY)
+    response = nodes.get("n3", path)
+    assert (response.status, response.body) == (200, BODY)
 
 
 @pytest.mark.parametrize("what", ROT)

@@ -72,12 +72,12 @@ def wait_for_health_text(nodes: Nodes, node: str, text: str) -> None:
     while True:
         try:
             reply = nodes.ask(node, "GET", HEALTH, timeout_s=2)
-            answer = f"{reply.status} {reply.body!r}"
+            response = f"{reply.status} {reply.body!r}"
             if reply.status == 503 and text in reply.body.decode():
                 return
         except OSError as error:
-            answer = str(error)
-        assert time.monotonic() < end_s, f"{node} answers {answer}, without {text!r}: {nodes.log(node)}"
+            response = str(error)
+        assert time.monotonic() < end_s, f"{node} answers {response}, without {text!r}: {nodes.log(node)}"
         time.sleep(0.05)
 
 

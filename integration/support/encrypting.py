@@ -62,9 +62,9 @@ def upload(s3: Any, at: dict[str, str], mode: str, parts: dict[int, bytes]) -> A
 
 def read(s3: Any, at: dict[str, str], mode: str, **more: Any) -> bytes:
     """An object's bytes, which must be reported as encrypted in this way."""
-    answer = s3.get_object(**at, **READING[mode], **more)
-    assert mode_of(answer) == mode
-    return bytes(answer["Body"].read())
+    response = s3.get_object(**at, **READING[mode], **more)
+    assert mode_of(response) == mode
+    return bytes(response["Body"].read())
 
 
 def encrypt_by_default(s3: Any, bucket: str, key_id: str = "", **rule: Any) -> None:

@@ -81,16 +81,16 @@ class Moto:
             _cut(environ)
             return []
         if fault == "lose":
-            answer = list(self._moto(environ, lambda *_: lambda _: None))
+            response = list(self._moto(environ, lambda *_: lambda _: None))
             _cut(environ)
-            return answer[:0]
+            return response[:0]
         if fault == "unsaid":
             start_response("200 OK", [("Content-Type", "application/xml")])
             return [XML.format(code="InternalError").encode()]
-        answer = list(self._moto(environ, start_response))
+        response = list(self._moto(environ, start_response))
         if fault == "damage":
-            return [bytes([answer[0][0] ^ 1]) + answer[0][1:], *answer[1:]]
-        return answer
+            return [bytes([response[0][0] ^ 1]) + response[0][1:], *response[1:]]
+        return response
 
 
 def _cut(environ: dict[str, Any]) -> None:

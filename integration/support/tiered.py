@@ -38,12 +38,12 @@ def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes
 def in_archive(moto: Moto, nodes: TieredNodes, path: str) -> Any:
     """What any S3 client reads in the archive: the body, its type and metadata; None if there is nothing."""
     try:
-        answer = moto.client.get_object(Bucket=nodes.bucket, Key=path)
+        response = moto.client.get_object(Bucket=nodes.bucket, Key=path)
     except ClientError as error:
         if error.response["Error"]["Code"] == "NoSuchKey":
             return None
         raise
-    return answer["Body"].read(), answer["ContentType"], answer["Metadata"]
+    return response["Body"].read(), response["ContentType"], response["Metadata"]
 
 
 def body_in_archive(moto: Moto, nodes: TieredNodes, path: str) -> bytes | None:

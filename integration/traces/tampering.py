@@ -183,7 +183,7 @@ def _another(field: str, value: Any, draw: random.Random) -> Any:
 def _responses_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
     """Two operations of one kind, with their answers swapped."""
     own = lines[at]
-    answer = (
+    response = (
         "outcome",
         "status",
         "generation",
@@ -196,8 +196,8 @@ def _responses_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
         "versions",
     )
     for other in range(at + 1, len(lines)):
-        if lines[other]["kind"] == own["kind"] and any(lines[other][name] != own[name] for name in answer[2:]):
-            ours, theirs = ({name: line[name] for name in answer} for line in (own, lines[other]))
+        if lines[other]["kind"] == own["kind"] and any(lines[other][name] != own[name] for name in response[2:]):
+            ours, theirs = ({name: line[name] for name in response} for line in (own, lines[other]))
             changed = list(lines)
             changed[at], changed[other] = own | theirs, lines[other] | ours
             return changed
@@ -274,8 +274,8 @@ def _spare_reads(records: Records) -> Counter[tuple[str, str]]:
     """By how many a node's reads of a path exceed its answers to clients' reads of it."""
     lines = chain.from_iterable(records.traces.values())
     reads = [line for line in lines if line["event"] == "Read" or line.get("operation") == "read"]
-    answers = [each for each in records.operations if _called(each) == "get (ok)"]
-    read, answered = (Counter((each["node"], each["path"]) for each in own) for own in (reads, answers))
+    responses = [each for each in records.operations if _called(each) == "get (ok)"]
+    read, answered = (Counter((each["node"], each["path"]) for each in own) for own in (reads, responses))
     return read - answered
 
 

@@ -25,10 +25,10 @@ def socket_inode(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
     )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, 0, 0) + request)
-        answer = kernel.recv(_RESPONSE_BYTES)
-    if _HEADER.unpack_from(answer)[1] != _SOCK_DIAG_BY_FAMILY:
+        response = kernel.recv(_RESPONSE_BYTES)
+    if _HEADER.unpack_from(response)[1] != _SOCK_DIAG_BY_FAMILY:
         return None
-    return int(struct.unpack_from("=I", answer, _INODE_OFFSET)[0]) or None
+    return int(struct.unpack_from("=I", response, _INODE_OFFSET)[0]) or None
 
 
 def has_socket(pid: int, inode: int) -> bool:

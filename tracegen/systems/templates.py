@@ -63,11 +63,11 @@ class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def send(self, address: Address, variables: Variables) -> Any:
         """Returns the result. Raises Refused, HarnessError for a bad template, and anything else if it is unknown."""
-        answer = self._request(address, variables) if self.http else self._command(variables)
+        response = self._request(address, variables) if self.http else self._command(variables)
         with suppress(ValueError):
-            answer["json"] = json.loads(answer["text"])
-        shown = f"status {answer['status']}: {(answer['text'] or answer['stderr'])[:SHOWN_CHARACTERS]}"
-        known = {**variables, **answer}
+            response["json"] = json.loads(response["text"])
+        shown = f"status {response['status']}: {(response['text'] or response['stderr'])[:SHOWN_CHARACTERS]}"
+        known = {**variables, **response}
         if _evaluate(self.refused, known, shown):
             raise Refused(shown)
         if not _evaluate(self.ok or ("200 <= status < 300" if self.http else "status == 0"), known, shown):
@@ -85,10 +85,10 @@ class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             except OSError as error:
                 raise Refused(f"no connection: {error}") from None
             connection.request(method, url._replace(scheme="", netloc="").geturl(), body or None, headers)
-            with connection.getresponse() as answer:
-                text = _body(answer).decode(errors="replace").strip()
-        received = {name.lower(): value for name, value in answer.getheaders()}
-        return {"status": answer.status, "text": text, "headers": received, "stderr": ""}
+            with connection.getresponse() as response:
+                text = _body(response).decode(errors="replace").strip()
+        received = {name.lower(): value for name, value in response.getheaders()}
+        return {"status": response.status, "text": text, "headers": received, "stderr": ""}
 
     def _command(self, variables: Variables) -> dict[str, Any]:
         command, body = [render(part, variables) for part in self.run], render(self.body, variables)

@@ -130,14 +130,14 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
 def test_a_fault_of_a_nodes_way_is_seen_to_bite_and_heals(
     fault: PlannedFault, processes: Processes, tmp_path: Path
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         injection = await strike(processes.cluster, fault, tmp_path, processes.put, RunClock())
         assert injection.bit, injection.probe
         assert processes.archive.way("n1").faults == WayFaults(late_s=processes.archive.way("n1").faults.late_s)
         assert processes.archive.way("n2").done.total() == 0
         assert (await processes.archive.try_way("n1", 2.0)).result == "answered"
 
-    processes.runner.run(scene())
+    processes.runner.run(main())
 
 
 @pytest.mark.parametrize("fault", [FAULTS[0], FAULTS[1], FAULTS[2], FAULTS[-1]], ids=name_of)
@@ -152,7 +152,7 @@ def test_a_fault_that_hits_nothing_is_seen_not_to_bite(
 
 
 def test_the_archive_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stubs(tmp_path) as cluster:
             assert cluster.archive is not None
             world = Processes(cluster, asyncio.Runner())
@@ -168,11 +168,11 @@ def test_the_archive_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) ->
         (line,) = (tmp_path / "archive.ndjson").read_text().splitlines()
         assert '"key":"kept"' in line
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_an_archive_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stubs(tmp_path, ArchiveShape("directory", "write_through")) as cluster:
             assert (tmp_path / "archive").is_dir()
             config = yaml.safe_load((tmp_path / "config" / "n2.yaml").read_text())["archive"]
@@ -182,7 +182,7 @@ def test_an_archive_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(t
             recorder.close()
             assert not injection.bit and "needs an archive of kind s3" in injection.probe
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 # -- virtual time
@@ -222,7 +222,7 @@ def simulated() -> Iterator[Simulated]:
 def test_a_simulated_fault_bites_those_that_it_hits_and_heals(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         clock = RunClock(simulated.loop.time, 0)
         injection = await strike(simulated, fault, tmp_path, simulated.put, clock)
         assert injection.bit, injection.probe
@@ -233,7 +233,7 @@ def test_a_simulated_fault_bites_those_that_it_hits_and_heals(
         held = await simulated.archive.contents()
         assert {"n2-0", "n2-1", "n2-2", "after"} <= held.keys()
 
-    simulated.run(scene())
+    simulated.run(main())
 
 
 @pytest.mark.parametrize("fault", BY_COUNT, ids=name_of)
@@ -245,7 +245,7 @@ def test_a_simulated_fault_that_no_request_meets_does_not_bite(
 
 
 def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_by_then(simulated: Simulated) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         way = simulated.archive.way("n1")
         for late_s, kept in ((1.0, "n1"), (30.0, "n2")):
             way.faults.late, way.faults.late_s = 1.0, late_s
@@ -258,11 +258,11 @@ def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_b
             held = await simulated.archive.contents()
             assert held["key"].sha256 == hashlib.sha256(kept.encode()).hexdigest()
 
-    simulated.run(scene())
+    simulated.run(main())
 
 
 def test_requests_left_without_an_answer_end_with_the_fault(simulated: Simulated) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         simulated.archive.way("n1").faults.outage = "silent"
         asked = asyncio.ensure_future(simulated.archive.try_way("n1", 60.0))
         await asyncio.sleep(1.0)
@@ -271,4 +271,4 @@ def test_requests_left_without_an_answer_end_with_the_fault(simulated: Simulated
         crossing = await asked
         assert crossing.result == "broken" and crossing.took_ms < 1500
 
-    simulated.run(scene())
+    simulated.run(main())

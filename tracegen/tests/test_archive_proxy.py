@@ -49,11 +49,11 @@ class World:
 
     async def body(self, node: str = "n2") -> bytes | None:
         try:
-            answer = await self.ask(node, "get_object", Key=KEY)
+            response = await self.ask(node, "get_object", Key=KEY)
         except ClientError as error:
             assert error.response["Error"]["Code"] == "NoSuchKey"
             return None
-        content: bytes = await asyncio.to_thread(answer["Body"].read)
+        content: bytes = await asyncio.to_thread(response["Body"].read)
         return content
 
     def is_hanging(self) -> bool:
@@ -240,10 +240,10 @@ def test_a_request_whose_answer_is_lost_fails_when_the_fault_ends(
         ask = proxy._ask
 
         async def ask_until_healed(request: Any) -> bytes:
-            answer = await ask(request)
+            response = await ask(request)
             way.faults.lose = 0.0
             world.archive.end_hanging_requests("n1")
-            return answer
+            return response
 
         monkeypatch.setattr(proxy, "_ask", ask_until_healed)
         for _ in range(6):

@@ -43,10 +43,10 @@ class FakeCluster:
         return self
 
     async def request(self, *_: object) -> Response:
-        answer = self._answers.pop(0)
-        if answer is None:
+        response = self._answers.pop(0)
+        if response is None:
             raise Lost("no answer")
-        return answer
+        return response
 
     def close(self) -> None:
         return None

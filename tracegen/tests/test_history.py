@@ -52,7 +52,7 @@ def test_an_unknown_write_is_not_counted_as_acknowledged(recorder: Recorder) -> 
 
 
 def test_waiting_for_a_write_to_a_node_ends_with_the_next_one_there(recorder: Recorder) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         waiting = recorder.next_write("n1")
         recorder.write_begins("n2")
         assert not waiting.done()
@@ -60,7 +60,7 @@ def test_waiting_for_a_write_to_a_node_ends_with_the_next_one_there(recorder: Re
         assert waiting.done()
         assert not recorder.next_write("n1").done()
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 @given(st.lists(st.sampled_from(["write", "replay"]), max_size=120), st.randoms())

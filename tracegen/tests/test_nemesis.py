@@ -74,32 +74,32 @@ async def open_connections(cluster: ProcessCluster) -> None:
     ids=lambda fault: f"{fault.spec.nemesis}-{fault.spec.how}-{fault.spec.direction}",
 )
 def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             injection = await strike(cluster, fault, tmp_path)
             assert injection.bit, injection.probe
             assert injection.end_us - injection.start_us >= fault.spec.for_s * 0.9e6
             assert await all_is_well(cluster)
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             injection = await strike(cluster, planned("drop"), tmp_path, open_connections)
             assert injection.bit, injection.probe
             assert injection.probe.startswith("1 connections of nodes reset")
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_dropping_connections_where_there_are_none_does_not_bite(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             assert not (await strike(cluster, planned("drop"), tmp_path)).bit
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 async def resume(cluster: ProcessCluster) -> None:
@@ -137,37 +137,37 @@ async def nothing(cluster: ProcessCluster) -> None:
 def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_bite(
     fault: PlannedFault, meanwhile: Callable[[ProcessCluster], Coroutine[Any, Any, None]], tmp_path: Path
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             assert not (await strike(cluster, fault, tmp_path, meanwhile)).bit
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
             injection = await strike(cluster, planned("partition", how="reset"), tmp_path)
             assert not injection.bit
             assert "not every node runs" in injection.probe
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_kill_of_a_node_that_is_gone_does_not_bite(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
             injection = await strike(cluster, planned("kill"), tmp_path)
             assert not injection.bit
             assert "n1 is gone" in injection.probe
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             recorder = Recorder(tmp_path / "history.ndjson", RunClock(asyncio.get_running_loop().time, 0))
 
@@ -182,7 +182,7 @@ def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
             assert injection.start_us >= 150_000
             recorder.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_every_nemesis_that_a_scenario_may_name_exists() -> None:

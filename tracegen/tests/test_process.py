@@ -19,7 +19,7 @@ from tracegen.tests.stub import stub_cluster
 
 
 def test_each_node_dials_the_others_through_proxies_and_keeps_its_secret_to_itself(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path, 3):
             file = tmp_path / "config" / "n1.yaml"
             assert stat.S_IMODE(file.stat().st_mode) == 0o600
@@ -29,11 +29,11 @@ def test_each_node_dials_the_others_through_proxies_and_keeps_its_secret_to_itse
             assert all(address != own[node] for node, address in config["routes"].items())
             assert config["trace"]["directory"] == str(tmp_path / "traces")
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_a_node_can_be_killed_and_comes_back_on_its_own_port(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             assert cluster.state("n1") == "running"
             assert await cluster.kill("n1") == -signal.SIGKILL
@@ -43,11 +43,11 @@ def test_a_node_can_be_killed_and_comes_back_on_its_own_port(tmp_path: Path) -> 
             await cluster.start_node("n1")
             assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             cluster.pause("n1")
             await until(lambda: cluster.state("n1") == "paused")
@@ -55,11 +55,11 @@ def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> Non
             cluster.resume("n1")
             assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_a_death_that_nobody_asked_for_is_reported(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             process = cluster._nodes["n2"].process
             assert process is not None
@@ -68,21 +68,21 @@ def test_a_death_that_nobody_asked_for_is_reported(tmp_path: Path) -> None:
             (line,) = cluster.unexpected_deaths()
             assert line.startswith("n2 ended by itself with exit code -9")
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_a_node_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         monkeypatch.setenv("AMBERIO_STUB_EXIT", "2")
         with pytest.raises(HarnessError, match=r"ended by itself with exit code 2\n.*told to end"):
             async with stub_cluster(tmp_path):
                 pass
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_a_gentle_end_leaves_no_problem_and_no_disks(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             cluster.pause("n1")  # a paused node must be resumed before it can stop
             assert await cluster.terminate("n2") == 0
@@ -90,16 +90,16 @@ def test_a_gentle_end_leaves_no_problem_and_no_disks(tmp_path: Path) -> None:
             assert await cluster.stop() == []
             assert not (tmp_path / "disks").exists()
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 def test_disks_are_kept_when_asked_to(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with stub_cluster(tmp_path, keep=True):
             pass
         assert (tmp_path / "disks" / "n1").is_dir()
 
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal is Linux's")
@@ -110,12 +110,12 @@ def test_nodes_die_with_a_harness_that_is_killed(tmp_path: Path) -> None:
         from pathlib import Path
         from tracegen.tests.stub import stub_cluster
 
-        async def scene():
+        async def main():
             async with stub_cluster(Path(sys.argv[1])) as cluster:
                 print(*(one.process.pid for one in cluster._nodes.values()), flush=True)
                 os.kill(os.getpid(), 9)
 
-        asyncio.run(scene())
+        asyncio.run(main())
         """
     )
     root = str(Path(__file__).parents[2])

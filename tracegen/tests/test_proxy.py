@@ -63,7 +63,7 @@ async def is_silent(reader: asyncio.StreamReader) -> bool:
 
 
 def test_an_open_wire_passes_bytes_both_ways_and_counts_them() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             writer.write(b"x" * 300_000)
@@ -71,11 +71,11 @@ def test_an_open_wire_passes_bytes_both_ways_and_counts_them() -> None:
             assert node.there.passed_bytes == node.back.passed_bytes == 300_000
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_an_end_of_stream_is_passed_on() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             writer.write(b"last words")
@@ -83,11 +83,11 @@ def test_an_end_of_stream_is_passed_on() -> None:
             assert await reader.read() == b"last words"
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_cut_resets_connections_and_refuses_new_ones_until_it_is_open_again() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             writer.write(b"a")
@@ -106,11 +106,11 @@ def test_a_cut_resets_connections_and_refuses_new_ones_until_it_is_open_again() 
             assert await last.readexactly(1) == b"c"
             last_writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             node.back.cut()
@@ -118,11 +118,11 @@ def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
             assert await reader.readexactly(1) == b"a"
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_in_order() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             node.there.stall()
@@ -135,11 +135,11 @@ def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_
             assert await reader.readexactly(7) == b"one two"
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_stall_one_way_lets_requests_through_and_holds_their_answers() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             node.back.stall()
@@ -149,11 +149,11 @@ def test_a_stall_one_way_lets_requests_through_and_holds_their_answers() -> None
             assert (node.there.passed_bytes, node.back.passed_bytes) == (8, 0)
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_stalled_wire_holds_a_bounded_amount() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             _, writer = await node.dial()
             node.there.stall()
@@ -166,11 +166,11 @@ def test_a_stalled_wire_holds_a_bounded_amount() -> None:
             assert pipe._held_bytes < 2 * HELD_BYTES_MAX
             writer.transport.abort()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_delay_is_at_least_kept_and_keeps_the_order() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
             clock = asyncio.get_running_loop().time
@@ -188,11 +188,11 @@ def test_a_delay_is_at_least_kept_and_keeps_the_order() -> None:
             assert clock() - start_s < 0.08
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_dropping_connections_says_how_many_there_were_and_new_ones_work() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with echo() as node:
             dialled = [await node.dial() for _ in range(3)]
             for reader, writer in dialled:
@@ -208,11 +208,11 @@ def test_dropping_connections_says_how_many_there_were_and_new_ones_work() -> No
             assert await reader.readexactly(1) == b"b"
             writer.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())
 
 
 def test_a_target_that_does_not_listen_looks_like_a_broken_connection() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         there, back = LoopbackWire("n1", "n2"), LoopbackWire("n2", "n1")
         proxy = Proxy(there, back, ("127.0.0.1", 1))
         await proxy.open()
@@ -223,4 +223,4 @@ def test_a_target_that_does_not_listen_looks_like_a_broken_connection() -> None:
         writer.close()
         proxy.close()
 
-    run_in_idle_time(scene())
+    run_in_idle_time(main())

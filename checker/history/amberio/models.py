@@ -42,14 +42,14 @@ class Judgement:
 
 def generations(recorded: Recorded) -> Judgement:
     """A bucket of objects with conditions, versions, copies and lists, whose answers carry generations."""
-    operations, answers = read_operations(recorded.directory), recorded.manifest.answers
+    operations, responses = read_operations(recorded.directory), recorded.manifest.answers
     problems = list(contradictions(recorded.run, recorded.traces, operations))
-    notes = list(amberio.unjudged(operations, answers))
+    notes = list(amberio.unjudged(operations, responses))
     if recorded.run.archive is not None:
         problems += archive.check(recorded.directory, recorded.run.archive)
     elif "Ship" in {recorded.traces.kinds[number] for number in set(recorded.traces.kind)}:
         notes.append("run.json names no record of the archive, so what nodes say that they sent there was not checked")
-    return Judgement(amberio.check(recorded.directory, answers, operations, recorded.run), problems, notes)
+    return Judgement(amberio.check(recorded.directory, responses, operations, recorded.run), problems, notes)
 
 
 def black_box(name: str, recorded: Recorded) -> Judgement:

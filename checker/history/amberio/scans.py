@@ -146,19 +146,19 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
                 if line.deleted and (stamp := line.accepted or line.stamp):
                     deleted[line.path].append(stamp)
             pages += [(node, line) for line in lines if line.event == page]
-            for answer, found in _in_order(lines, disks, scans):
+            for response, found in _in_order(lines, disks, scans):
                 shown = {row.path: row.digest for row in found}
                 objects = {row.path: row.stamp for row in found if not row.is_marker}
-                merged[f"{file.stem}.{answer.seq}"] = _Merged(node, answer, objects)
-                as_of = dict(answer.as_of)
+                merged[f"{file.stem}.{response.seq}"] = _Merged(node, response, objects)
+                as_of = dict(response.as_of)
                 is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
-                wrong = "before it had caught up with what it lost" if is_early else _difference(answer, shown)
-                if wrong and not _is_cut_off(answer, text, decode):
-                    subject = f"{node} answered a list with {answer.count} paths ({file.stem}.{answer.seq})"
-                    yield HistoryFault(key=answer.prefix, rule="scanned", text=f"{subject}, {wrong}")
+                wrong = "before it had caught up with what it lost" if is_early else _difference(response, shown)
+                if wrong and not _is_cut_off(response, text, decode):
+                    subject = f"{node} answered a list with {response.count} paths ({file.stem}.{response.seq})"
+                    yield HistoryFault(key=response.prefix, rule="scanned", text=f"{subject}, {wrong}")
     for node, line in pages:
-        answers = [merged[cause] for cause in line.cause if cause in merged]
-        missing = _left_out(line, answers, internal, node, deleted)
+        responses = [merged[cause] for cause in line.cause if cause in merged]
+        missing = _left_out(line, responses, internal, node, deleted)
         if missing is not None:
             wrong = f"{node} left {missing} out of a page, though all answers that it was merged from had it alike"
             yield HistoryFault(key=missing, rule="merged", text=wrong)
@@ -205,8 +205,8 @@ def _in_order(
 
     The line of an answer may be before those of steps that it includes, or after those of steps that it does not.
     """
-    answers = [line for line in lines if line.event == scans.answer]
-    shown: list[list[_Row]] = [[] for _ in answers]
+    responses = [line for line in lines if line.event == scans.answer]
+    shown: list[list[_Row]] = [[] for _ in responses]
     moments: defaultdict[int, list[tuple[int, bool, int]]] = defaultdict(list)
     for place, line in enumerate(lines):
         if line.event == scans.lose:  # before any step in these slots
@@ -214,18 +214,18 @@ def _in_order(
                 disk.lose(line.slots, line.total_slots)
         elif line.event in scans.steps:
             moments[line.disk].append((line.commit, False, place))
-    for place, answer in enumerate(answers):
-        for number, commit in answer.as_of:
+    for place, response in enumerate(responses):
+        for number, commit in response.as_of:
             moments[number].append((commit, True, place))
     for number, own in moments.items():
         disk = disks[number]
         for _, is_response, place in sorted(own):
             if is_response:
-                shown[place] += disk.shown(answers[place])
+                shown[place] += disk.shown(responses[place])
                 continue
             step = lines[place]
             disk.accept(step.path, (step.accepted or step.stamp) if step.versions else None, is_marker=step.deleted)
-    yield from zip(answers, shown, strict=True)
+    yield from zip(responses, shown, strict=True)
 
 
 def _difference(answer: _Line, shown: dict[str, int]) -> str:

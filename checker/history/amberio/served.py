@@ -141,8 +141,8 @@ def _differences(served: Served, write: Operation, found: Acknowledged) -> list[
         return []
     is_replay = write.outcome == "ok" and found.outcome == "replayed"
     if is_replay and not _was_applied(served, write, found):
-        answer = f"generation {write.generation} and etag {write.etag}"
-        return [f"{write.node} replayed it with {answer}, but no trace has applied it so by then"]
+        response = f"generation {write.generation} and etag {write.etag}"
+        return [f"{write.node} replayed it with {response}, but no trace has applied it so by then"]
     compared: dict[str, tuple[object, object]] = {
         "kind": (OPERATIONS.get(write.kind, write.kind), proposal.operation),
         "condition": (write.condition, proposal.condition),

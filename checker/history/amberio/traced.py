@@ -122,33 +122,33 @@ class Served:
 
     def _read(self) -> list[tuple[str, int, TracedEvent]]:
         """Take in all events but the acknowledgements, which are returned."""
-        answers = self._answers
+        responses = self._answers
         acknowledged: list[tuple[str, int, TracedEvent]] = []
         kinds = (
-            *answers.proposals,
-            answers.acknowledgement,
-            answers.read,
-            *filter(None, (answers.list, answers.archived)),
+            *responses.proposals,
+            responses.acknowledgement,
+            responses.read,
+            *filter(None, (responses.list, responses.archived)),
         )
-        for node, place, event in _events(self._run, answers, kinds):
+        for node, place, event in _events(self._run, responses, kinds):
             self.nodes.add(node)
             if event.request:
                 self.requests[event.request].append((node, event))
-            if event.event == answers.acknowledgement:
+            if event.event == responses.acknowledgement:
                 acknowledged.append((node, place, event))
-            elif event.event == answers.read:
+            elif event.event == responses.read:
                 self.reads[node, event.path, event.request].append((place, event.generation))
                 if event.replicas and event.write_replicas:
                     self.replication.add((len(event.replicas), event.write_replicas))
-            elif event.event == answers.list:
+            elif event.event == responses.list:
                 nodes = frozenset(cause.rsplit(".", 2)[0] for cause in event.cause)
                 page = Page(event.prefix, event.after, event.next_after, event.items, nodes)
                 self.pages[node, event.request].append((place, page))
-            elif event.event != answers.archived:
+            elif event.event != responses.archived:
                 self.proposals[event.path, event.known_by] = event
                 if event.outcome == "applied":
                     self.applied[event.path, event.generation].append(event)
-                elif event.request and event.outcome and event.operation != answers.reading:
+                elif event.request and event.outcome and event.operation != responses.reading:
                     self.declined[node, event.path, event.request] = place
         return acknowledged
 

@@ -46,17 +46,19 @@ class Oversight:
 
         async def handle(request: Request) -> Response:
             request.admit = admit
-            answer = await respond_to(request, inner)
-            if limiter.limits and not is_admin and answer.status != 503:
-                limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
+            response = await respond_to(request, inner)
+            if limiter.limits and not is_admin and response.status != 503:
+                limiter.charge(subjects_of(request.identity), _body_bytes(request, response))
             name = request.operation or inner.name
-            if writes or answer.status in _REFUSED or name.startswith(_WRITE_BY_GET):
-                kind = "denial" if answer.status in _REFUSED else "change" if request.bypasses else kind_of_write(name)
+            if writes or response.status in _REFUSED or name.startswith(_WRITE_BY_GET):
+                kind = (
+                    "denial" if response.status in _REFUSED else "change" if request.bypasses else kind_of_write(name)
+                )
                 if kind is not None and kind in self._audited:
-                    await self._audit.record(kind, name, request, answer)
+                    await self._audit.record(kind, name, request, response)
             if needs_sandbox and not (route.owns_host and route.owns(request.headers.get(b"host"))):
-                return sandboxed(answer)
-            return answer
+                return sandboxed(response)
+            return response
 
         return msgspec.structs.replace(inner, handle=handle)
 

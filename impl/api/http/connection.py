@@ -290,9 +290,9 @@ class Connection(asyncio.Protocol):
         if request.refusal is None and request.path not in edge.vital:
             self._refuse_beyond_limits(request)
         if request.refusal is not None:
-            answer = edge.refusal(request, request.refusal)
-            assert isinstance(answer.body, bytes)
-            self.send_head(request, answer.status, answer.headers, answer.length, answer.body)
+            response = edge.refusal(request, request.refusal)
+            assert isinstance(response.body, bytes)
+            self.send_head(request, response.status, response.headers, response.length, response.body)
             self.finish(request, "refused")
             return
         CLIENT.set(self.client if request.source_ip == self.source_ip else Client(network_of(request.source_ip)))
@@ -313,15 +313,15 @@ class Connection(asyncio.Protocol):
 
     async def _serve(self, request: Request, operation: Operation) -> None:
         """Serve a request directly, without a Tornado handler."""
-        answer = self.within_budget(request, await respond_to(request, operation))
-        if self._edge.gathers and isinstance(answer.body, bytes):
+        response = self.within_budget(request, await respond_to(request, operation))
+        if self._edge.gathers and isinstance(response.body, bytes):
             await asyncio.sleep(0)
         self._task = None
-        if isinstance(answer.body, bytes):
-            self.send_head(request, answer.status, answer.headers, answer.length, answer.body)
+        if isinstance(response.body, bytes):
+            self.send_head(request, response.status, response.headers, response.length, response.body)
         else:
-            self.send_head(request, answer.status, answer.headers, answer.length, b"")
-            await self.send_pieces(request, answer.body, answer.length)
+            self.send_head(request, response.status, response.headers, response.length, b"")
+            await self.send_pieces(request, response.body, response.length)
         self.finish(request, operation.name)
 
     # -- answering: used by the direct path and by the Tornado seam

@@ -94,19 +94,19 @@ class OperationHandler(web.RequestHandler):
         request = exchange.request
         operation = self._operations.get(request.method)
         if operation is None:
-            answer = _no_operation(request, self._operations)
+            response = _no_operation(request, self._operations)
         else:
-            answer = await exchange.answer(operation)
-        self.set_status(answer.status)
-        for name, value in answer.headers:
+            response = await exchange.answer(operation)
+        self.set_status(response.status)
+        for name, value in response.headers:
             self.add_header(name, value)
-        if answer.status not in BODILESS and answer.length != UNKNOWN_LENGTH:
-            self.set_header("Content-Length", str(answer.length))
-        if isinstance(answer.body, bytes):
-            self.finish(answer.body or None)
+        if response.status not in BODILESS and response.length != UNKNOWN_LENGTH:
+            self.set_header("Content-Length", str(response.length))
+        if isinstance(response.body, bytes):
+            self.finish(response.body or None)
             return
         self.flush()
-        await exchange.write_pieces(answer)
+        await exchange.write_pieces(response)
         self.finish()
 
     get = head = put = post = delete = patch = options = _answer
@@ -163,8 +163,8 @@ class TornadoSeam:
             delegate.headers_received(start_line, headers)
             delegate.finish()
         except httputil.HTTPInputError as error:
-            answer = error_response(MalformedRequest(str(error)), request.request_id)
-            assert isinstance(answer.body, bytes)
+            response = error_response(MalformedRequest(str(error)), request.request_id)
+            assert isinstance(response.body, bytes)
             request.keep_alive = False
-            connection.send_head(request, answer.status, answer.headers, answer.length, answer.body)
+            connection.send_head(request, response.status, response.headers, response.length, response.body)
             connection.finish(request, "refused")

@@ -133,20 +133,20 @@ class S3Api:
         seq: HeaderPairs = ()
         try:
             with sequences.viewing(request) as view:
-                answer = await self._answer(request)
+                response = await self._answer(request)
             seq = sequences.headers_of(view)
         except Exception as error:
             if not isinstance(error, AmberioError):
                 log.exception("S3 request failed", path=request.path, request_id=request.request_id)
-            answer = self.refusal(request, error)
-        may_be_logged = request.bucket.documents.logging if request.bucket else answer.status == AccessDenied.status
+            response = self.refusal(request, error)
+        may_be_logged = request.bucket.documents.logging if request.bucket else response.status == AccessDenied.status
         if may_be_logged:
-            await self._logs.add(Served(request, answer, int((self._clock.monotonic_s() - began_s) * 1000)))
+            await self._logs.add(Served(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _responds_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
-        headers = (*ids, *seq, *answer.headers, *await self._cross_origin.headers(request))
-        return Response(answer.status, headers, answer.body, answer.length)
+        headers = (*ids, *seq, *response.headers, *await self._cross_origin.headers(request))
+        return Response(response.status, headers, response.body, response.length)
 
     @property
     def bucket_guard(self) -> BucketGuard:

@@ -86,6 +86,10 @@ class Faces:
         request = Request(method, path, query, sent, f"r{next(REQUESTS)}")
         request.body = body
         operation = self._native(request)
-        answer = await (respond_to(request, operation) if operation else self._s3.handle(request))
-        whole = answer.body if isinstance(answer.body, bytes) else b"".join([bytes(part) async for part in answer.body])
-        return Reply(answer.status, {name.lower(): value for name, value in answer.headers}, whole)
+        response = await (respond_to(request, operation) if operation else self._s3.handle(request))
+        whole = (
+            response.body
+            if isinstance(response.body, bytes)
+            else b"".join([bytes(part) async for part in response.body])
+        )
+        return Reply(response.status, {name.lower(): value for name, value in response.headers}, whole)

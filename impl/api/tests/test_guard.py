@@ -159,5 +159,5 @@ def test_access_to_monitoring_depends_on_its_own_setting_and_not_on_that_of_the_
         routes = guard.guarded((*NativeApi(node).routes(), metrics_route(())))
         for name, path in (("healthz", f"{PREFIX}/healthz"), ("metrics", "/_metrics")):
             (operation,) = (route.operations["GET"] for route in routes if route.pattern == path)
-            answer = asyncio.run(respond_to(Request("GET", path, "", {}, "r"), operation))
-            assert answer.status == (200 if name in opened else 403)
+            response = asyncio.run(respond_to(Request("GET", path, "", {}, "r"), operation))
+            assert response.status == (200 if name in opened else 403)

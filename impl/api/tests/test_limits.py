@@ -253,13 +253,13 @@ def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(way: st
 
 
 def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: str) -> None:
-    count, answer = 400, bytes(60_000)
+    count, response = 400, bytes(60_000)
     served = 0
 
     async def serve(request: Request) -> Response:
         nonlocal served
         served += 1
-        return Response(200, (), answer, len(answer))
+        return Response(200, (), response, len(response))
 
     async def story() -> None:
         async with serving(way, operation=Operation("large", serve)) as rig, rig.client() as client:
@@ -270,10 +270,10 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
             await asyncio.sleep(0.05)
             (connection,) = rig.connections
             assert served == begun < count
-            assert connection._transport.get_write_buffer_size() < 2 * len(answer)
+            assert connection._transport.get_write_buffer_size() < 2 * len(response)
             client.reader._transport.resume_reading()  # type: ignore[attr-defined]
             for _ in range(count):
-                assert (await client.reply()).body == answer
+                assert (await client.reply()).body == response
 
     run_in_idle_time(story())
 

@@ -35,8 +35,8 @@ def protect(faces: Faces, *statements: Statement) -> None:
 
 def begin(faces: Faces, who: str, headers: Mapping[str, str]) -> str:
     """The query that names a new upload of K."""
-    answer = send(faces, who, "POST", K, "uploads", headers=headers).body.decode()
-    return f"uploadId={re.findall('<UploadId>(.*)</UploadId>', answer)[0]}"
+    response = send(faces, who, "POST", K, "uploads", headers=headers).body.decode()
+    return f"uploadId={re.findall('<UploadId>(.*)</UploadId>', response)[0]}"
 
 
 def finish(faces: Faces, upload: str, **headers: str) -> list[int]:
@@ -72,8 +72,8 @@ def test_a_parameter_that_an_operation_does_not_use_grants_nothing(faces: Faces,
         request["query"] = request["query"].replace("uploadId=1", upload)
         body = b"<Tagging><TagSet/></Tagging>" if row.name == "PutObjectTagging" else DOCUMENT
         body = b"<TagResourceRequest><Tags/></TagResourceRequest>" if row.name == "TagResource" else body
-        answer = send(faces, "bob", **request, body=body).body.decode()
-        assert "AccessDenied" in answer or f"<Header>{parameter}</Header>" in answer, row.name
+        response = send(faces, "bob", **request, body=body).body.decode()
+        assert "AccessDenied" in response or f"<Header>{parameter}</Header>" in response, row.name
     for method in ("GET", "HEAD") if parameter.startswith("if-") else ("GET", "HEAD", "PUT", "DELETE"):
         query, headers = (f"{parameter[1:]}=1", {}) if parameter[0] == "?" else ("", {parameter: "*"})
         assert send(faces, "bob", method, f"{BLOBS}{NAME}/source", query, headers=headers).status == 403

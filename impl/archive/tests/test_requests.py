@@ -115,9 +115,9 @@ def test_one_probe_at_a_time_checks_whether_an_outage_is_over() -> None:
         asked = [asyncio.ensure_future(rig.requests.ask("head_object", slowly)) for _ in range(10)]
         await asyncio.sleep(0.01)
         is_over.set()
-        answers = await asyncio.gather(*asked, return_exceptions=True)
-        assert rig.sent == 2 and answers.count("back") == 1
-        assert all(isinstance(answer, ArchiveUnavailable) for answer in answers if answer != "back")
+        responses = await asyncio.gather(*asked, return_exceptions=True)
+        assert rig.sent == 2 and responses.count("back") == 1
+        assert all(isinstance(response, ArchiveUnavailable) for response in responses if response != "back")
 
     run_in_idle_time(story())
 
@@ -164,19 +164,19 @@ def test_a_write_without_an_answer_stays_in_doubt_until_one_succeeds(
     async def story() -> None:
         rig = Rig(NO_BREAKER)
         try:
-            answer: object = await rig.requests.ask(operation, rig.answering(*outcomes))
+            response: object = await rig.requests.ask(operation, rig.answering(*outcomes))
         except ArchiveError as error:
-            answer = error
+            response = error
         seen = [*outcomes, *[outcomes[-1]] * LIMITS.attempts_max][: rig.sent]
         assert rig.sent <= LIMITS.attempts_max
         assert all(outcome in (LOST, SLOW) for outcome in seen[:-1]), "went on after a final answer"
         assert seen[-1] in (GONE, DONE) or rig.sent == LIMITS.attempts_max, "gave up too early"
         if seen[-1] == DONE:
-            assert answer == DONE
+            assert response == DONE
         elif operation in WRITES and LOST in seen:
-            assert isinstance(answer, ArchiveUnavailable)
+            assert isinstance(response, ArchiveUnavailable)
         else:
-            assert type(answer) is type(seen[-1])
+            assert type(response) is type(seen[-1])
 
     run_in_idle_time(story())
 
@@ -200,9 +200,9 @@ def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
         assert (rig.requests.in_flight, rig.requests.waiting, most) == (3, 5, 3)
         assert_moved(rig.metrics, metrics.ARCHIVE_IN_FLIGHT, metrics.ARCHIVE_WAITING)
         is_free.set()
-        answers = await asyncio.gather(*asked, return_exceptions=True)
-        assert most == 3 and answers.count("done") == 8
-        assert sum(isinstance(answer, ArchiveThrottled) for answer in answers) == 12
+        responses = await asyncio.gather(*asked, return_exceptions=True)
+        assert most == 3 and responses.count("done") == 8
+        assert sum(isinstance(response, ArchiveThrottled) for response in responses) == 12
         assert (rig.requests.in_flight, rig.requests.waiting) == (0, 0)
         assert await rig.requests.ask("get_object", request) == "done", "turns were lost"
 

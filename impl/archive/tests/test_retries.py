@@ -13,14 +13,14 @@ LIMITS = Limits(retry_budget=5, retries_per_response=0.25, failures_max=3, pause
 @given(st.lists(st.sampled_from(("take", "answered")), max_size=200))
 def test_retries_are_never_more_than_the_budget_and_a_share_of_the_answers(events: list[str]) -> None:
     budget = RetryBudget(LIMITS)
-    taken = answers = 0
+    taken = responses = 0
     for event in events:
         if event == "take":
             taken += budget.take()
         else:
             budget.answered()
-            answers += 1
-        assert taken <= LIMITS.retry_budget + LIMITS.retries_per_response * answers
+            responses += 1
+        assert taken <= LIMITS.retry_budget + LIMITS.retries_per_response * responses
         assert 0 <= budget.left <= LIMITS.retry_budget
 
 

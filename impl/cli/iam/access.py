@@ -54,8 +54,8 @@ def simulate(
         member = f"ContextEntries.member.{number}"
         parameters |= {f"{member}.ContextKeyName": key, f"{member}.ContextKeyValues.member.1": value}
     source, policy = iam.entity(*holder_of(user, group, role))["Arn"], _bucket_policy(session, arn)
-    answer = iam.call("SimulatePrincipalPolicy", PolicySourceArn=source, ResourcePolicy=policy, **parameters)
-    (result,) = answer["EvaluationResults"]
+    response = iam.call("SimulatePrincipalPolicy", PolicySourceArn=source, ResourcePolicy=policy, **parameters)
+    (result,) = response["EvaluationResults"]
     is_allowed = result["EvalDecision"] == "allowed"
     missing = [f"A policy tests {key}; give a value with --context." for key in result["MissingContextValues"]]
     session.show(result, f"{'Allowed' if is_allowed else 'Denied'}: {result['Reason']}.", *missing)

@@ -72,13 +72,13 @@ class EtcdRegistry:
             headers["authorization"] = str(self._ask(http, endpoint, "/v3/auth/authenticate", access).get("token", ""))
         reply = http.request("POST", endpoint + target, body=msgspec.json.encode(asked), headers=headers)
         try:
-            answer = msgspec.json.decode(reply.data, type=dict[str, Any])
+            response = msgspec.json.decode(reply.data, type=dict[str, Any])
         except msgspec.DecodeError:
-            answer = {"error": f"HTTP status {reply.status}, and no JSON"}
+            response = {"error": f"HTTP status {reply.status}, and no JSON"}
         if reply.status == 200:
-            return answer
-        text = str(answer.get("error") or answer.get("message"))[:200]
-        if answer.get("code") in (UNAUTHENTICATED, PERMISSION_DENIED, INVALID_ARGUMENT):
+            return response
+        text = str(response.get("error") or response.get("message"))[:200]
+        if response.get("code") in (UNAUTHENTICATED, PERMISSION_DENIED, INVALID_ARGUMENT):
             where = f"etcd at {urlsplit(endpoint).netloc}"
             raise ConfigError(
                 f"registry: {where} refuses us: {text}; check registry.etcd.username and password, and that this user "

@@ -129,12 +129,12 @@ def test_requests_to_an_earlier_life_fail_once_a_later_one_is_known() -> None:
     async def story() -> None:
         async with linked(KnownDouble(1, n2=1), KnownDouble(1)) as (peers, _):
             await until(lambda: is_up(peers))
-            answers: list[Reply | AmberioError] = []
-            peers.start(["n2"], read("never", "q"), 60.0, lambda node, reply: answers.append(reply))
+            responses: list[Reply | AmberioError] = []
+            peers.start(["n2"], read("never", "q"), 60.0, lambda node, reply: responses.append(reply))
             peers.leave_earlier("n2", 1)
-            assert not answers and is_up(peers)
+            assert not responses and is_up(peers)
             peers.leave_earlier("n2", 2)
-            assert len(answers) == 1 and "it was in its life 1, and is in its life 2" in str(answers[0])
+            assert len(responses) == 1 and "it was in its life 1, and is in its life 2" in str(responses[0])
 
     run_in_idle_time(story())
 

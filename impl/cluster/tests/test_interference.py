@@ -133,12 +133,12 @@ def test_any_interference_in_either_direction_ends_the_link_without_effect(edit:
         asked = [asyncio.ensure_future(peers.ask("n2", read("now", name), 5.0)) for name in ("q1", "q2")]
         await until(lambda: len(between.sent) > 2)  # it is dialled again
         between.to_answerer = between.to_dialler = bytes
-        answers = await asyncio.gather(*asked)
+        responses = await asyncio.gather(*asked)
         # what came whole before the interference counts, and nothing else does
         assert all(
-            isinstance(answer, PeerError) or answer == State(NO_BALLOT, NO_BALLOT, None, name)
-            for answer, name in zip(answers, ("q1", "q2"), strict=True)
-        ), answers
+            isinstance(response, PeerError) or response == State(NO_BALLOT, NO_BALLOT, None, name)
+            for response, name in zip(responses, ("q1", "q2"), strict=True)
+        ), responses
         assert len(answering.registers.asked) <= 2
         while not isinstance(await peers.ask("n2", read("now", "q3"), 5.0), State):
             await until(lambda: is_up(peers))  # a link that was opened meanwhile was interfered with, too

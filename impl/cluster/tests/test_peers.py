@@ -53,8 +53,8 @@ class Answers:
 
     def ask(self, peers: Peers, path: str, timeout_s: float = TIMEOUT_S) -> str:
         name = f"q{len(self.by_question)}"
-        answers = self.by_question[name] = []
-        peers.start(["n2"], read(path, name), timeout_s, lambda node, reply: answers.append(reply))
+        responses = self.by_question[name] = []
+        peers.start(["n2"], read(path, name), timeout_s, lambda node, reply: responses.append(reply))
         return name
 
     async def all_in(self) -> None:
@@ -70,13 +70,13 @@ actions = st.sampled_from(
 @given(st.lists(actions, min_size=3, max_size=20))
 def test_every_question_is_answered_exactly_once_whatever_the_connection_does(program: list[str]) -> None:
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
+        responses = Answers()
         for action in program:
             if action in ("now", "hold", "never"):
-                answers.ask(peers, action)
+                responses.ask(peers, action)
             elif action == "burst":
                 for path in ("now", "hold", "never") * 5:
-                    answers.ask(peers, path)
+                    responses.ask(peers, path)
             elif action == "release":
                 answering.registers.release()
             elif action == "server hangs up":
@@ -86,12 +86,12 @@ def test_every_question_is_answered_exactly_once_whatever_the_connection_does(pr
                 await answering.start()
             else:
                 await asyncio.sleep(0.03)
-        await answers.all_in()
+        await responses.all_in()
         answering.registers.release()  # too late for most of them
         await asyncio.sleep(0.05)
-        assert {len(got) for got in answers.by_question.values()} <= {1}
-        for name, (answer,) in answers.by_question.items():
-            assert isinstance(answer, PeerError) or (isinstance(answer, State) and answer.event == name)
+        assert {len(got) for got in responses.by_question.values()} <= {1}
+        for name, (response,) in responses.by_question.items():
+            assert isinstance(response, PeerError) or (isinstance(response, State) and response.event == name)
 
     play(story)
 
@@ -101,28 +101,30 @@ def test_a_caller_that_fails_on_its_answer_keeps_nobody_else_from_theirs() -> No
         def fail(node: str, reply: Reply | AmberioError) -> None:
             raise RuntimeError("a bug")
 
-        answers = Answers()
+        responses = Answers()
         for path in ("now", "never"):  # one is answered, and one times out
             peers.start(["n2"], read(path, "of a bug"), 0.1, fail)
-            answers.ask(peers, path, 0.1)
-        await answers.all_in()
+            responses.ask(peers, path, 0.1)
+        await responses.all_in()
         assert is_up(peers)
-        late = answers.ask(peers, "never", 0.1)
-        await answers.all_in()
-        assert isinstance(answers.by_question[late][0], PeerError), "time is still kept"
+        late = responses.ask(peers, "never", 0.1)
+        await responses.all_in()
+        assert isinstance(responses.by_question[late][0], PeerError), "time is still kept"
 
     play(story)
 
 
 def test_an_answer_goes_to_its_own_question_however_late_the_others_are() -> None:
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
-        names = [answers.ask(peers, path, 5.0) for path in ("hold", "now", "hold", "now")]
+        responses = Answers()
+        names = [responses.ask(peers, path, 5.0) for path in ("hold", "now", "hold", "now")]
         await until(lambda: len(answering.registers.asked) == 4)
         answering.registers.held.reverse()
         answering.registers.release()
-        await answers.all_in()
-        events = [answer.event for name in names for answer in answers.by_question[name] if isinstance(answer, State)]
+        await responses.all_in()
+        events = [
+            response.event for name in names for response in responses.by_question[name] if isinstance(response, State)
+        ]
         assert events == names
 
     play(story)
@@ -130,16 +132,16 @@ def test_an_answer_goes_to_its_own_question_however_late_the_others_are() -> Non
 
 def test_a_request_times_out_and_its_late_answer_is_dropped() -> None:
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
+        responses = Answers()
         began_s = asyncio.get_running_loop().time()
-        late = answers.ask(peers, "hold", 0.1)
-        await answers.all_in()
+        late = responses.ask(peers, "hold", 0.1)
+        await responses.all_in()
         assert 0.1 <= asyncio.get_running_loop().time() - began_s < 1.0
-        assert isinstance(answers.by_question[late][0], PeerError)
+        assert isinstance(responses.by_question[late][0], PeerError)
         answering.registers.release()
-        fresh = answers.ask(peers, "now")
-        await answers.all_in()
-        assert isinstance(answers.by_question[fresh][0], State) and len(answers.by_question[late]) == 1
+        fresh = responses.ask(peers, "now")
+        await responses.all_in()
+        assert isinstance(responses.by_question[fresh][0], State) and len(responses.by_question[late]) == 1
         assert is_up(peers), "a late answer is no reason to give the connection up"
 
     play(story)
@@ -149,10 +151,10 @@ def test_without_a_connection_the_answer_is_an_error_at_once() -> None:
     async def story(peers: Peers, answering: Answering) -> None:
         await answering.stop()
         await until(lambda: not is_up(peers))
-        answers = Answers()
-        name = answers.ask(peers, "now", 60.0)
-        (answer,) = answers.by_question[name]
-        assert isinstance(answer, PeerError) and f"127.0.0.1:{answering.port}" in str(answer)
+        responses = Answers()
+        name = responses.ask(peers, "now", 60.0)
+        (response,) = responses.by_question[name]
+        assert isinstance(response, PeerError) and f"127.0.0.1:{answering.port}" in str(response)
         assert peers.statuses()["n2"].status == "suspect"
         await answering.start()
 
@@ -167,10 +169,10 @@ def test_peers_come_back_by_themselves_after_the_other_node_restarted() -> None:
         await answering.start()
         await until(lambda: is_up(peers) and peers.statuses()["n2"].incarnation == 2)
         assert peers.statuses()["n2"].status == "healthy"
-        answers = Answers()
-        answers.ask(peers, "now")
-        await answers.all_in()
-        assert isinstance(answers.by_question["q0"][0], State)
+        responses = Answers()
+        responses.ask(peers, "now")
+        await responses.all_in()
+        assert isinstance(responses.by_question["q0"][0], State)
 
     play(story)
 
@@ -184,9 +186,9 @@ def test_a_node_with_another_secret_or_of_another_cluster_is_refused(secret: str
         stranger.open()
         await asyncio.sleep(0.2)
         assert not is_up(stranger) and stranger.statuses()["n2"].status == "down"
-        answers = Answers()
-        answers.ask(stranger, "now")
-        assert isinstance(answers.by_question["q0"][0], PeerError) and not answering.registers.asked
+        responses = Answers()
+        responses.ask(stranger, "now")
+        assert isinstance(responses.by_question["q0"][0], PeerError) and not answering.registers.asked
         await stranger.close()
 
     play(story)
@@ -227,15 +229,15 @@ def test_a_server_that_does_not_know_the_secret_is_not_trusted() -> None:
 
 def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
+        responses = Answers()
         monkeypatch.setattr(
             answering.server,
             "_answer",
             lambda link, number, reply: link.send(Kind.RESPONSE, number, b"\x93\x01\x02\x03"),
         )
-        answers.ask(peers, "now")
-        await answers.all_in()
-        assert "cannot be read" in str(answers.by_question["q0"][0])
+        responses.ask(peers, "now")
+        await responses.all_in()
+        assert "cannot be read" in str(responses.by_question["q0"][0])
 
     play(story)
 
@@ -244,12 +246,12 @@ def test_a_flood_of_questions_is_bounded(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(channel_module, "PENDING_MAX", 10)
 
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
+        responses = Answers()
         for _ in range(12):
-            answers.ask(peers, "never")
-        refused = [name for name, got in answers.by_question.items() if got and isinstance(got[0], Overloaded)]
+            responses.ask(peers, "never")
+        refused = [name for name, got in responses.by_question.items() if got and isinstance(got[0], Overloaded)]
         assert refused == ["q10", "q11"]
-        await answers.all_in()
+        await responses.all_in()
 
     play(story)
 
@@ -263,12 +265,12 @@ def test_a_silent_connection_is_given_up_and_dialled_again(monkeypatch: pytest.M
         dialled = len(answering.dialled)
         await asyncio.sleep(0.5)
         assert len(answering.dialled) == dialled, "a connection on which pongs come is not silent"
-        answers = Answers()
+        responses = Answers()
         for link in tuple(answering.server._door._links):
             link.pause_receiving(True)
-        answers.ask(peers, "now", 30.0)
-        await answers.all_in()
-        assert "silent" in str(answers.by_question["q0"][0])
+        responses.ask(peers, "now", 30.0)
+        await responses.all_in()
+        assert "silent" in str(responses.by_question["q0"][0])
         await until(lambda: is_up(peers) and len(answering.dialled) > dialled)
 
     play(story)
@@ -329,11 +331,11 @@ def test_questions_are_answered_while_parts_wait_for_the_other_nodes_disk() -> N
         await until(lambda: answering.parts.waiting == 4)
         await asyncio.sleep(0.05)
         assert answering.parts.waiting == 4, "so many parts wait for the disk, and the others in the sender"
-        answers = Answers()
+        responses = Answers()
         for _ in range(100):
-            answers.ask(peers, "now", 1.0)
-        await answers.all_in()
-        assert all(isinstance(got[0], State) for got in answers.by_question.values())
+            responses.ask(peers, "now", 1.0)
+        await responses.all_in()
+        assert all(isinstance(got[0], State) for got in responses.by_question.values())
         assert not any(put.done() for put in puts)
         answering.parts.gate.set()
         await asyncio.gather(*puts)
@@ -375,9 +377,9 @@ def test_events_are_out_before_any_byte_that_they_enable() -> None:
         peers.open()
         await until(lambda: is_up(peers))
         flushed_for.clear()
-        answers = Answers()
-        answers.ask(peers, "now")
-        await answers.all_in()
+        responses = Answers()
+        responses.ask(peers, "now")
+        await responses.all_in()
         assert flushed_for and flushed_for[0] == 0
         await peers.close()
         await answering.stop()
@@ -435,15 +437,15 @@ def test_a_connection_that_ends_with_its_handshake_is_not_taken_for_one() -> Non
 
 def test_a_node_counts_as_silent_from_its_first_unanswered_request_until_it_sends_something() -> None:
     async def story(peers: Peers, answering: Answering) -> None:
-        answers = Answers()
-        answers.ask(peers, "now")
-        await answers.all_in()
+        responses = Answers()
+        responses.ask(peers, "now")
+        await responses.all_in()
         assert peers.silent_s("n2") == 0
-        answers.ask(peers, "never")
+        responses.ask(peers, "never")
         await until(lambda: peers.silent_s("n2") > 0.01)
-        answers.ask(peers, "never")
+        responses.ask(peers, "never")
         assert peers.silent_s("n2") > 0.01
-        answers.ask(peers, "now", WAIT_S)
+        responses.ask(peers, "now", WAIT_S)
         await until(lambda: peers.silent_s("n2") == 0)
 
     play(story)

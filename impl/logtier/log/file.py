@@ -65,22 +65,22 @@ class Contents:
             raise Corrupt(f"the log ends at {self.marks.last}, but had reached {marked.marks.last}")
 
     def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
-        marks, answers, taken = self.marks, [], []
+        marks, responses, taken = self.marks, [], []
         written: set[int] = set()
         for each in proposals:
             is_stale = each.stripe in written or self._stripes.get(each.stripe, 0) > each.read_at
             if marks.size_bytes >= bytes_max:
-                answers.append(FULL)
+                responses.append(FULL)
             elif each.read_at != BLIND and (is_stale or not marks.trimmed <= each.read_at <= marks.last):
-                answers.append(CONFLICT)
+                responses.append(CONFLICT)
             else:
                 taken.append(each)
-                answers.append(marks.last + len(taken))
+                responses.append(marks.last + len(taken))
                 written |= set() if each.read_at == BLIND else {each.stripe}
         if taken:
             batch = _Batch(marks.last + 1, taken)
             self._admit(self._save(batch), batch)
-        return answers
+        return responses
 
     def fetch(self, after: int, bytes_max: int) -> Fetched:
         marks, entries = self.marks, list[tuple[int, bytes]]()
@@ -202,12 +202,12 @@ class FileLog:
         self._thread.shutdown(wait=False)
 
     async def _run(self, call: Callable[[Contents], T]) -> T:
-        answer, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
+        response, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
         if last > self._last:
             self._last = last
             self._grown.set()
             self._grown = asyncio.Event()
-        return answer
+        return response
 
     def _on_thread(self, call: Callable[[Contents], T]) -> tuple[T, int]:
         try:

@@ -191,19 +191,23 @@ class Lister:
         while True:
             scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
             epoch, pages = first or (self._reply_epoch, await self._scan(scan, by_share=after == begin))
-            answers, first = {node: self._answer(node, page) for node, page in pages.items()}, None
-            merged = tuple(answer.event for answer in answers.values() if answer.event)
+            responses, first = {node: self._answer(node, page) for node, page in pages.items()}, None
+            merged = tuple(response.event for response in responses.values() if response.event)
             scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
-            horizon = min((answer.until for answer in answers.values() if answer.until is not None), default=None)
-            deleted = await self._take_deletions(answers, horizon)
+            horizon = min(
+                (response.until for response in responses.values() if response.until is not None), default=None
+            )
+            deleted = await self._take_deletions(responses, horizon)
             # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
-            reported = dict.fromkeys(chain.from_iterable((*each.ballots, *each.registers) for each in answers.values()))
+            reported = dict.fromkeys(
+                chain.from_iterable((*each.ballots, *each.registers) for each in responses.values())
+            )
             paths = sorted(reported.keys() - deleted if deleted else reported)
             if horizon is not None:
                 paths = paths[: bisect_right(paths, horizon.decode())]
             if not prefix:
                 paths = [path for path in paths if not path.startswith(SYSTEM_START)]
-            settled = await self._settle(paths, answers)
+            settled = await self._settle(paths, responses)
             if epoch != self._reply_epoch:
                 continue
             scans += merged
@@ -235,7 +239,7 @@ class Lister:
         own = asyncio.create_task(self._scan_at(self._node_id, scan, by_share))
         others = (node for node in self._nodes if node != self._node_id)
         scans = [own, *(asyncio.create_task(self._scan_at(node, brief, by_share)) for node in others)]
-        answers: dict[str, _Page] = {}
+        responses: dict[str, _Page] = {}
         reasons: list[str] = []
         try:
             for finished in asyncio.as_completed(scans):
@@ -243,19 +247,23 @@ class Lister:
                 if isinstance(outcome, AmberioError):
                     reasons.append(f"{node}: {outcome}")
                     continue
-                answers[node] = outcome
-                if self._suffices(answers):
-                    return answers if brief.with_heads or self._node_id in answers else answers | await self._late(own)
+                responses[node] = outcome
+                if self._suffices(responses):
+                    return (
+                        responses
+                        if brief.with_heads or self._node_id in responses
+                        else responses | await self._late(own)
+                    )
         finally:
             for task in scans:
                 task.cancel()
-        raise NoQuorum(f"only {', '.join(answers) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
+        raise NoQuorum(f"only {', '.join(responses) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
 
     async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
         """This node's own answer, unless its disk fails or hangs. Then the others are asked for their heads."""
         await asyncio.wait((own,), timeout=OWN_DISK_S)
-        answer = own.result()[1] if own.done() else None
-        return {self._node_id: answer} if isinstance(answer, _Page) else {}
+        response = own.result()[1] if own.done() else None
+        return {self._node_id: response} if isinstance(response, _Page) else {}
 
     async def _scan_at(self, node: str, scan: wire.Scan, by_share: bool) -> tuple[str, _Page | AmberioError]:
         if by_share:
@@ -298,19 +306,19 @@ class Lister:
         """
         reports = Counter(
             deletion
-            for answer in answers.values()
-            for deletion in answer.deletions
+            for response in answers.values()
+            for deletion in response.deletions
             if horizon is None or deletion[0].encode() <= horizon
         )
         doubtful = {deletion for deletion, count in reports.items() if count < self._quorum}
         if doubtful:
-            missing = {node: sorted(doubtful.difference(answer.deletions)) for node, answer in answers.items()}
+            missing = {node: sorted(doubtful.difference(response.deletions)) for node, response in answers.items()}
             calls = [self._having(node, deletions) for node, deletions in missing.items() if deletions]
             for having in await asyncio.gather(*calls):
                 reports.update(having)
         chosen = {path for (path, _), count in reports.items() if count >= self._quorum}
-        for answer in answers.values():
-            answer.registers.update((path, Register(at, at)) for path, at in answer.deletions if path not in chosen)
+        for response in answers.values():
+            response.registers.update((path, Register(at, at)) for path, at in response.deletions if path not in chosen)
         return chosen
 
     async def _having(self, node: str, deletions: list[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
@@ -407,12 +415,12 @@ def _alike(answers: Collection[_Response], quorum: int) -> dict[str, Head | None
 def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Response]) -> tuple[bool, Head | None]:
     tally = read_tally(group)
     for node in group.nodes:
-        answer = answers.get(node)
-        if answer is None:
+        response = answers.get(node)
+        if response is None:
             continue
-        register = answer.registers.get(path)
+        register = response.registers.get(path)
         if register is None:
-            if not answer.is_complete:
+            if not response.is_complete:
                 continue
             register = Register()
         tally.add(node, State(register.promised, register.accepted, register.head))

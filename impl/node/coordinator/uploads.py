@@ -278,17 +278,17 @@ class Uploads:
                 is_lost = isinstance(error, NeverWritten | ChecksumMismatch)
                 reasons.append(f"{self._node_id}: {error}")
         others = self._prefer([node for node in group.nodes if node != self._node_id])
-        async with contextlib.aclosing(_hedged(others, partial(self._fetch, slot, ref.digest))) as answers:
-            async for node, answer in answers:
-                if isinstance(answer, AmberioError):
-                    is_lost = is_lost and isinstance(answer, NeverWritten | ChecksumMismatch)
-                    reasons.append(f"{node}: {answer}")
+        async with contextlib.aclosing(_hedged(others, partial(self._fetch, slot, ref.digest))) as responses:
+            async for node, response in responses:
+                if isinstance(response, AmberioError):
+                    is_lost = is_lost and isinstance(response, NeverWritten | ChecksumMismatch)
+                    reasons.append(f"{node}: {response}")
                     continue
                 if must_keep:
-                    await self._parts.put(slot, ref.digest, answer, verified=True)
+                    await self._parts.put(slot, ref.digest, response, verified=True)
                 else:
-                    await self._keep(slot, group, ref, answer)
-                return b"".join(answer)
+                    await self._keep(slot, group, ref, response)
+                return b"".join(response)
         if source is not None:
             try:
                 part = await source(ref)

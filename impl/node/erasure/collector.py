@@ -54,8 +54,8 @@ class Garbage:
         async def ask_replica(node: str) -> None:
             own = [at for at, ask in enumerate(asks) if node in membership.groups[ask.slot].nodes]
             call = DenyStripes([asks[at] for at in own], membership.epoch)
-            for answer in (await self._holders.ask_all([node] if own else [], call, list[str | None])).values():
-                for at, event in zip(own, answer, strict=True):
+            for response in (await self._holders.ask_all([node] if own else [], call, list[str | None])).values():
+                for at, event in zip(own, response, strict=True):
                     if event is not None:
                         denials[at][node] = event
 
@@ -150,8 +150,8 @@ class Collector:
                 asks[key] = (
                     Ask(key[0], found[0], due[key].task, due[key].event) if key in due else Ask(key[0], found[0])
                 )
-        answers, listed_s = await self._garbage.among(list(asks.values()))
-        denials = dict(zip(asks, answers, strict=True))
+        responses, listed_s = await self._garbage.among(list(asks.values()))
+        denials = dict(zip(asks, responses, strict=True))
         for key in keys:
             denied = denials.get(key, {})  # any other file was left by an interrupted write
             if denied is None:

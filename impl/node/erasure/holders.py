@@ -78,24 +78,24 @@ class Holders:
             return cast(Result, await self.answer(call))
         is_brief = isinstance(call, FindShards) and not call.verifies
         timeout_s = WALK_S if isinstance(call, calls.DenyStripes) else self._timing.part_s
-        answer = await self._peers.call_about_shards(
+        response = await self._peers.call_about_shards(
             node, wire.encode(call), self._timing.request_s if is_brief else timeout_s, is_brief=is_brief
         )
         try:
-            return msgspec.msgpack.decode(answer, type=result)
+            return msgspec.msgpack.decode(response, type=result)
         except msgspec.DecodeError as error:
             raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: Call, result: type[Result]) -> dict[str, Result]:
         """The answers of those nodes that are up, and give one."""
         up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
-        answers = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
-        return {node: each for node, each in zip(up, answers, strict=True) if not isinstance(each, AmberioError)}
+        responses = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
+        return {node: each for node, each in zip(up, responses, strict=True) if not isinstance(each, AmberioError)}
 
     async def survey(self, slot: int, stripe: PartRef, *, verifies: bool = False) -> dict[str, tuple[int, ...]]:
         """The shards of a stripe on each node that answers."""
-        answers = await self.ask_all(self.nodes, FindShards([Ask(slot, stripe)], verifies), list[Found])
-        return {node: found.indexes for node, (found,) in answers.items()}
+        responses = await self.ask_all(self.nodes, FindShards([Ask(slot, stripe)], verifies), list[Found])
+        return {node: found.indexes for node, (found,) in responses.items()}
 
 
 def copies_in(held: dict[str, tuple[int, ...]]) -> list[Copy]:

@@ -150,8 +150,8 @@ class Names:
         seen: list[Seen] = [{} for _ in asks]
 
         async def find(node: str) -> None:
-            answer = await or_error(self._holders.ask(node, FindShards(list(asks)), list[Found]))
-            for copies, found in zip(seen, answer, strict=True) if isinstance(answer, list) else ():
+            response = await or_error(self._holders.ask(node, FindShards(list(asks)), list[Found]))
+            for copies, found in zip(seen, response, strict=True) if isinstance(response, list) else ():
                 copies.update({(node, index): found.event for index in found.indexes})
 
         def is_short(at: int) -> bool:

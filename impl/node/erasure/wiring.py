@@ -139,8 +139,8 @@ class Striping:
         if not self._is_started:
             return
         now = self._common.record.epochs.current
-        answers = await self.holders.ask_all(now.serving, calls.GetReport(), Report)
-        reports = [report for report in answers.values() if report.epoch == now.epoch]
+        responses = await self.holders.ask_all(now.serving, calls.GetReport(), Report)
+        reports = [report for report in responses.values() if report.epoch == now.epoch]
         if len({slot for report in reports for slot in report.slots}) < len(now.groups):
             raise NotReady("moving and rebuilding shards")
         silent = [node for node in now.serving if any(node in report.silent for report in reports)]

@@ -195,7 +195,11 @@ class Healer:
         return True
 
     async def _ask(self, node: str, path: str, read: str) -> State:
-        answer = await self._peers.ask(node, Read(path, read, body=True), self._timing.step_s)
-        if isinstance(answer, State):
-            return answer
-        raise answer if isinstance(answer, AmberioError) else PeerError(f"{node} does not return {path!r}: {answer}")
+        response = await self._peers.ask(node, Read(path, read, body=True), self._timing.step_s)
+        if isinstance(response, State):
+            return response
+        raise (
+            response
+            if isinstance(response, AmberioError)
+            else PeerError(f"{node} does not return {path!r}: {response}")
+        )

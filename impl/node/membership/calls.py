@@ -140,9 +140,9 @@ class Calls:
     async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
         """Ask any node, or this one. Raises AmberioError."""
         payload = wire.encode(call)
-        answer = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, RESPONSE_S))
+        response = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, RESPONSE_S))
         try:
-            return msgspec.msgpack.decode(answer, type=result)
+            return msgspec.msgpack.decode(response, type=result)
         except msgspec.DecodeError as error:
             raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
 

@@ -43,10 +43,10 @@ class Copier:
                 for node in holders:
                     asked[node].append((path, node == donor))
         calls = {node: self._calls.ask(node, ReadRows(read, rows), States) for node, rows in asked.items() if rows}
-        answers, _ = await outcomes(calls)
+        responses, _ = await outcomes(calls)
         steps = {}
         for path, (slot, source, donor) in wanted.items():
-            states: dict[str, State] = {node: of[path] for node, of in answers.items() if path in of}
+            states: dict[str, State] = {node: of[path] for node, of in responses.items() if path in of}
             if (agreed := agreed_on(move, read, source, states, donor)) is not None:
                 steps[path] = self._store_row(path, slot, agreed, reply_epoch)
         stored, _ = await outcomes(steps)  # the round that follows a failure reports the reason

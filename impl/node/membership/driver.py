@@ -95,8 +95,8 @@ class Driver:
 
     async def _await_receivers(self, moving: Membership, holds: Callable[[Progress], bool], what: str) -> set[str]:
         """The nodes for which this holds; raises NotReady unless all receivers are among them."""
-        answers = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
-        ready = {node for node, progress in answers.items() if holds(progress)}
+        responses = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
+        ready = {node for node, progress in responses.items() if holds(progress)}
         if late := sorted(moving.receiving.keys() - ready):
             raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
         return ready

@@ -162,8 +162,8 @@ class Ledger:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
         # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are dealt with.
         await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), Copies)
-        answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
-        return next(iter(await self._entries([path], answers, is_full=True, mends=False)), None)
+        responses = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
+        return next(iter(await self._entries([path], responses, is_full=True, mends=False)), None)
 
     async def pages(
         self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, mends: bool
@@ -171,12 +171,12 @@ class Ledger:
         """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
         while after is not None:
             async with self._throttle.batch():
-                answers = await self._ask(CheckRows(after), slots)
-            until = min((each.until for each in answers.values() if each.until is not None), default=None)
-            known = (path for each in answers.values() for path in (*each.copies, *each.corrupt))
+                responses = await self._ask(CheckRows(after), slots)
+            until = min((each.until for each in responses.values() if each.until is not None), default=None)
+            known = (path for each in responses.values() for path in (*each.copies, *each.corrupt))
             listed = {path for path in known if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
-            yield await self._entries(paths, answers, is_full=is_full, mends=mends), after
+            yield await self._entries(paths, responses, is_full=is_full, mends=mends), after
             after = until
 
     def _locate(self, path: str) -> tuple[int, ReplicaSet]:
@@ -186,12 +186,12 @@ class Ledger:
 
     async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, Copies]:
         membership = self._epochs.current
-        answers = await self._calls.ask_all(membership.serving, call, Copies)
-        unknown = (slot for group, of in membership.slots_of.items() if not group.is_quorum(answers) for slot in of)
+        responses = await self._calls.ask_all(membership.serving, call, Copies)
+        unknown = (slot for group, of in membership.slots_of.items() if not group.is_quorum(responses) for slot in of)
         if any(slot in slots for slot in unknown):
-            silent = ", ".join(node for node in membership.present if node not in answers)
+            silent = ", ".join(node for node in membership.present if node not in responses)
             raise NoQuorum(f"without {silent}, it is unknown which objects there are")
-        return answers
+        return responses
 
     async def _entries(
         self, paths: list[str], answers: Mapping[str, Copies], *, is_full: bool, mends: bool
@@ -240,8 +240,8 @@ class Ledger:
         """Unless the archive's copy is verified, only the replicas count that have the whole body themselves."""
         archive = await self._in_archive(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
-        answers = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), Copies)
-        copies = self._copies(entry.path, answers)
+        responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), Copies)
+        copies = self._copies(entry.path, responses)
         whole: tuple[str, ...] = ()
         for node in (node for node, copy in copies.items() if not copy.is_imported):
             whole += await self._holding([node], entry.slot, copies[node].evictable)
@@ -280,8 +280,8 @@ class Ledger:
         if not paths:
             return {}
         await self._clock.sleep(IN_FLIGHT_S)
-        answers = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), Copies)
-        return {path: await self._entry(path, newest[path], self._copies(path, answers)) for path in paths}
+        responses = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), Copies)
+        return {path: await self._entry(path, newest[path], self._copies(path, responses)) for path in paths}
 
     async def _mend(self, entry: Entry, answering: Collection[str]) -> bool:
         """A write may have missed a replica, or a part has rotted. True if it was worth a try."""

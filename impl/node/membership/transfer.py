@@ -112,13 +112,13 @@ class Transfer:
             for node in self._common.topology.nodes
         }
         asked = {node: self._calls.ask(node, GetFloors(slots), Floors) for node, slots in slots_of.items() if slots}
-        answers, failures = await outcomes(asked)
-        self._check_quorums(answers, failures)
+        responses, failures = await outcomes(asked)
+        self._check_quorums(responses, failures)
         floors: dict[int, Register] = {}
-        for slot, floor in (each for answer in answers.values() for each in answer):
+        for slot, floor in (each for response in responses.values() for each in response):
             floors[slot] = raised_floor(floors.get(slot, UNPROMISED), floor)
         await self._common.store.raise_floors(floors)
-        self._slots_of = {node: slots_of[node] for node in answers}
+        self._slots_of = {node: slots_of[node] for node in responses}
         self._fenced_s = self._common.clock.monotonic_s()
 
     async def _take_parts(self, slots: Collection[int]) -> None:

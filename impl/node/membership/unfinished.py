@@ -25,8 +25,8 @@ class Unfinished:
     async def check(self) -> None:
         """Raises NotReady unless it is certain that the current move had not finished when this was called."""
         now, source = self._epochs.current, self._topology.locate(PATH)[1].source
-        answers = await self._calls.ask_all(source.nodes, ReadRows(next(self._reads), [(PATH, True)]), States)
-        heads = [states[PATH].head for states in answers.values() if PATH in states]
+        responses = await self._calls.ask_all(source.nodes, ReadRows(next(self._reads), [(PATH, True)]), States)
+        heads = [states[PATH].head for states in responses.values() if PATH in states]
         if self._epochs.current is not now or len(heads) < source.overlapping(source.write_quorum):
             raise NotReady(f"{', '.join(source.nodes)} must say whether the move has finished; start what is down")
         if any(may_follow_its_end(now, epochs.decode(head.body)) for head in heads if head and head.body):

@@ -67,8 +67,8 @@ class Grants:
     async def _recall(self, path: str) -> None:
         granted_s = self._assumed_s | self._granted_s.get(path, {})
         holders = [holder for holder, at_s in granted_s.items() if self._age_ms(at_s) < GRANT_MS]
-        answers = await asyncio.gather(*(self._is_released(holder, path, granted_s[holder]) for holder in holders))
-        released = tuple(holder for holder, is_released in zip(holders, answers, strict=True) if is_released)
+        responses = await asyncio.gather(*(self._is_released(holder, path, granted_s[holder]) for holder in holders))
+        released = tuple(holder for holder, is_released in zip(holders, responses, strict=True) if is_released)
         ages_ms = [self._age_ms(at_s) for holder, at_s in granted_s.items() if holder not in released]
         self._granted_s.pop(path, None)
         self._tracer.emit(events.Recall(path=path, released=released, waited_ms=min([GRANT_MS, *ages_ms])))

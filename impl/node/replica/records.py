@@ -46,6 +46,6 @@ class Records:
 
     async def ask(self, path: str, node: str) -> None:
         """Copy a node's record of a path, if it answers."""
-        answer = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
-        if isinstance(answer, State):
-            take_over(self._store, path, self._locate(path)[0], (answer,))
+        response = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
+        if isinstance(response, State):
+            take_over(self._store, path, self._locate(path)[0], (response,))

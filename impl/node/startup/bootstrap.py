@@ -170,7 +170,7 @@ class Uninitialised:
     def _agreeing(self) -> Mapping[str, bool]:
         if self._agreed.is_withdrawn:
             return self._presenting.agreeing
-        return {node: answer.is_serving for node, answer in self._answers.items()}
+        return {node: response.is_serving for node, response in self._answers.items()}
 
     async def agree_on_settings(self) -> None:
         """Wait until `has_agreed_settings`, however long that takes."""
@@ -190,21 +190,23 @@ class Uninitialised:
     @property
     def old_copies(self) -> Collection[int]:
         """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
-        if any(answer.disk_generation > self._store.disk_generation for answer in self._answers.values()):
+        if any(response.disk_generation > self._store.disk_generation for response in self._answers.values()):
             return tuple(self._store.marks)
-        found = (old_copies(self._node_id, self._store, answer.marks) for answer in self._answers.values())
+        found = (old_copies(self._node_id, self._store, response.marks) for response in self._answers.values())
         return frozenset[int]().union(*found)
 
     @property
     def not_restored(self) -> Sequence[str]:
         """The nodes that were not restored along with this one, though the operator said that all were."""
         disk_generation = self._store.disk_generation if self._store.is_restored else 0
-        return sorted(node for node, answer in self._answers.items() if 0 < answer.disk_generation < disk_generation)
+        return sorted(
+            node for node, response in self._answers.items() if 0 < response.disk_generation < disk_generation
+        )
 
     async def reported_disk_generations(self) -> Collection[int]:
         """The lives of this node that the others know of, once enough of them have answered."""
         await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
-        return [answer.disk_generation for answer in self._answers.values()]
+        return [response.disk_generation for response in self._answers.values()]
 
     async def _ask_until(self, is_done: Callable[[], bool]) -> None:
         log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a warning

@@ -145,11 +145,11 @@ class Rejoiner(Collector):
             self._peers.meet(node, self._store.disk_generation, lose, self._slots, self._timing.step_s)
             for node in missing
         )
-        for node, answer in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
-            if isinstance(answer, str):
-                self._informed[node] = answer
-            elif not isinstance(answer, AmberioError):
-                raise answer
+        for node, response in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
+            if isinstance(response, str):
+                self._informed[node] = response
+            elif not isinstance(response, AmberioError):
+                raise response
         reason = self.not_ready()
         if reason is not None:
             raise NotReady(reason)
@@ -165,12 +165,12 @@ class Rejoiner(Collector):
                 pages[node] = await self._take_over(node, slots, read, gather)
 
         others = [node for node in self._topology.nodes if node != self._node_id]
-        answers = await asyncio.gather(*(ask(node) for node in others), return_exceptions=True)
-        for node, answer in zip(others, answers, strict=True):
-            if isinstance(answer, AmberioError):
-                log.info("does not list its paths", peer=node, reason=str(answer))
-            elif isinstance(answer, BaseException):
-                raise answer
+        responses = await asyncio.gather(*(ask(node) for node in others), return_exceptions=True)
+        for node, response in zip(others, responses, strict=True):
+            if isinstance(response, AmberioError):
+                log.info("does not list its paths", peer=node, reason=str(response))
+            elif isinstance(response, BaseException):
+                raise response
         return pages
 
     async def _take_over(self, node: str, slots: tuple[int, ...], read: str, gather: str) -> wire.KnownPage:

@@ -65,9 +65,9 @@ class Node:
         return await self.accept_head(round, named)
 
     async def accept_head(self, round: int, named: Head | None) -> Reply:
-        answer: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-        self.replica.handle(Accept(PATH, Ballot(round, "n2"), named, NO_BALLOT), answer.set_result)
-        return await answer
+        response: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        self.replica.handle(Accept(PATH, Ballot(round, "n2"), named, NO_BALLOT), response.set_result)
+        return await response
 
     async def here(self) -> set[str]:
         return {digest for _, digest in await self.parts.names([SLOT])}

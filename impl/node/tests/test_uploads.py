@@ -58,10 +58,10 @@ class Others:
         self._answers = answers
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
-        answer = self._answers[node]
-        if isinstance(answer, AmberioError):
-            raise answer
-        return [answer]
+        response = self._answers[node]
+        if isinstance(response, AmberioError):
+            raise response
+        return [response]
 
     def distrust(self, node: str, reason: str) -> None: ...
 

@@ -38,7 +38,7 @@ class Served(NamedTuple):
 
 def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id: str) -> bytes:
     """The line. Clients cannot forge fields or lines, and it has nothing with which to repeat the request."""
-    request, answer, took_ms = served
+    request, response, took_ms = served
     query = "&".join(map(_redacted, request.query.split("&")))
     fields = (
         canonical_user_id(bucket.owner),
@@ -50,15 +50,15 @@ def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id
         _operation(request),
         key and quote(key),
         _quoted(f"{request.method} {request.path}{'?' if query else ''}{query} HTTP/{request.version}"),
-        answer.status,
+        response.status,
         request.error_code,
-        None if request.method == "HEAD" else answer.length,
-        _word(_object_bytes(request, answer)),
+        None if request.method == "HEAD" else response.length,
+        _word(_object_bytes(request, response)),
         str(took_ms),
         str(took_ms),
         _quoted(request.header(b"referer")),
         _quoted(request.header(b"user-agent")),
-        dict(answer.headers).get("x-amz-version-id"),
+        dict(response.headers).get("x-amz-version-id"),
         node_id,
         *_signature(request),
         _word(request.header(b"host")),

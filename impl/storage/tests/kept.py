@@ -52,26 +52,26 @@ class KeptRegisters:
         waiting = {path: [step for step in burst.asked if step.path == path and step.what != "read"] for path in PATHS}
         published = {path: [self.of(path)] for path in PATHS}
         refused: list[AmberioError] = []
-        for step, answer in burst.answers:
-            if isinstance(answer, Register):
+        for step, response in burst.answers:
+            if isinstance(response, Register):
                 continue
-            if isinstance(answer, AmberioError):
-                refused.append(answer)
+            if isinstance(response, AmberioError):
+                refused.append(response)
             if step.what != "read":
                 place = next(place for place, other in enumerate(waiting[step.path]) if other is step)
                 del waiting[step.path][place]
-                assert place == 0 or answer in refused, "the steps of a path are answered in order"
-            if isinstance(answer, AmberioError):
+                assert place == 0 or response in refused, "the steps of a path are answered in order"
+            if isinstance(response, AmberioError):
                 continue
             found = self.of(step.path)
             wanted = step.decide(found)
-            assert (answer.found, answer.register, answer.taken) == (found, wanted.register, wanted.taken)
-            if answer.taken:
-                self.registers[step.path] = answer.register
-                published[step.path].append(answer.register)
-        for step, answer in burst.answers:
-            if isinstance(answer, Register) and not is_dead:
-                assert answer in published[step.path], "nobody sees a state before it is on disk"
+            assert (response.found, response.register, response.taken) == (found, wanted.register, wanted.taken)
+            if response.taken:
+                self.registers[step.path] = response.register
+                published[step.path].append(response.register)
+        for step, response in burst.answers:
+            if isinstance(response, Register) and not is_dead:
+                assert response in published[step.path], "nobody sees a state before it is on disk"
         return refused
 
     def learn(self, burst: Burst, before: Mapping[str, Register], left: Mapping[str, Register]) -> None:

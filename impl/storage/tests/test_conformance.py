@@ -61,27 +61,27 @@ class Numbered(Remembering):
 
 async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[str]:
     """Ask for all steps at once; each must see what those before it on its path did. Returns which paths changed."""
-    answers: list[asyncio.Future[Committed | Register | AmberioError]] = []
+    responses: list[asyncio.Future[Committed | Register | AmberioError]] = []
     order: list[int] = []
     expected: list[tuple[Register, Register, bool] | None] = []
     loop = asyncio.get_running_loop()
     for index, (what, path, round, body) in enumerate(asked):
-        answer: asyncio.Future[Committed | Register | AmberioError] = loop.create_future()
-        answer.add_done_callback(lambda _, index=index: order.append(index))  # type: ignore[misc]
-        answers.append(answer)
+        response: asyncio.Future[Committed | Register | AmberioError] = loop.create_future()
+        response.add_done_callback(lambda _, index=index: order.append(index))  # type: ignore[misc]
+        responses.append(response)
         if what == "read":
-            store.read_then(path, answer.set_result)
+            store.read_then(path, response.set_result)
             expected.append(None)
             continue
         decide = accepting(path, round, body) if what == "accept" else preparing(path, round)
-        store.apply_then(path, slot(path), decide, answer.set_result)
+        store.apply_then(path, slot(path), decide, response.set_result)
         found = model.get(path, UNPROMISED)
         step = decide(found)
         expected.append((found, step.register, step.taken))
         if step.taken:
             model[path] = step.register
     changed = []
-    results = await asyncio.wait_for(asyncio.gather(*answers), WAIT_S)
+    results = await asyncio.wait_for(asyncio.gather(*responses), WAIT_S)
     for (_, path, _, _), wanted, result in zip(asked, expected, results, strict=True):
         if wanted is None:
             assert isinstance(result, Register)

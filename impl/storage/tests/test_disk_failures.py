@@ -31,14 +31,14 @@ async def fill(store: RegisterStore, at_once: int, most: int) -> tuple[dict[str,
     refused: list[str] = []
     for first in range(0, most, at_once):
         paths = [f"p{number}" for number in range(first, first + at_once)]
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(store.apply(path, 1, accepting(path, 1, BODY)) for path in paths), return_exceptions=True
         )
-        for path, answer in zip(paths, answers, strict=True):
-            if isinstance(answer, Committed):
-                kept[path] = answer.register
+        for path, response in zip(paths, responses, strict=True):
+            if isinstance(response, Committed):
+                kept[path] = response.register
             else:
-                assert isinstance(answer, DiskFull), answer
+                assert isinstance(response, DiskFull), response
                 refused.append(path)
         if refused:
             return kept, refused
@@ -78,8 +78,8 @@ def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> Non
                 # small, and decided on the state that will not be: in a later group, where alone it would fit
                 doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 3))))
                 doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 2))))
-            answers = await asyncio.gather(*doomed, return_exceptions=True)
-            assert [type(answer) for answer in answers] == [DiskFull] * 3
+            responses = await asyncio.gather(*doomed, return_exceptions=True)
+            assert [type(response) for response in responses] == [DiskFull] * 3
             assert await store.read("a") == first.register
             after = await store.apply("a", 1, accepting("a", 2))
             assert after.taken and after.found == first.register
@@ -94,19 +94,19 @@ def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable
         async with opened(tmp_path) as store:
             await store.apply("a", 1, accepting("a", 1))
             limit_pages(store, 2)
-            answers: list[Committed | AmberioError] = []
+            responses: list[Committed | AmberioError] = []
 
             def ask_again(failed: Committed | AmberioError) -> None:
-                answers.append(failed)
-                store.apply_then("a", 1, accepting("a", 2), answers.append)
+                responses.append(failed)
+                store.apply_then("a", 1, accepting("a", 2), responses.append)
 
             with disk_stalled(tmp_path):
                 store.apply_then("a", 1, accepting("a", 5, bytes(60_000)), ask_again)
                 await until(lambda: store._commits._is_committing)
-                store.apply_then("a", 1, accepting("a", 6), answers.append)
-            await until(lambda: len(answers) >= 3)
-            assert [type(answer) for answer in answers] == [DiskFull, DiskFull, Committed]
-            assert isinstance(answers[2], Committed) and answers[2].found.generation == 1
+                store.apply_then("a", 1, accepting("a", 6), responses.append)
+            await until(lambda: len(responses) >= 3)
+            assert [type(response) for response in responses] == [DiskFull, DiskFull, Committed]
+            assert isinstance(responses[2], Committed) and responses[2].found.generation == 1
 
     asyncio.run(story())
 

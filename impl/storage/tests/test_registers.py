@@ -109,9 +109,9 @@ def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch:
             with disk_stalled(tmp_path):
                 waiting = [asyncio.ensure_future(store.apply("a", 1, accepting("a", 2 + n))) for n in range(3)]
                 await until(lambda: store.queued[0] == 3)
-                answers: list[Committed | AmberioError] = []
-                store.apply_then("a", 1, accepting("a", 9), answers.append)
-                assert isinstance(answers[0], Overloaded)
+                responses: list[Committed | AmberioError] = []
+                store.apply_then("a", 1, accepting("a", 9), responses.append)
+                assert isinstance(responses[0], Overloaded)
             await asyncio.gather(*waiting)
             assert (await store.apply("a", 1, accepting("a", 9))).taken
 

@@ -154,18 +154,18 @@ class ArchiveProxy:
                 if is_half:
                     client.end()
                 await self._hold_back(self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s)
-        answer = await self._ask(request)
+        response = await self._ask(request)
         if self._is_kept_away(client):
             return
         if fate == "cut answer":
-            client.answer(answer[: len(answer) // 2])
+            client.answer(response[: len(response) // 2])
             client.end()
         elif fate == "lose" and (is_half or not faults.lose):
             client.end()  # even if the fault is over by now, as no answer will follow
         elif fate == "lose":
             client.is_silent = True
         else:
-            client.answer(answer)
+            client.answer(response)
 
     async def _hold_back(self, seconds: float) -> None:
         self.late += 1
@@ -212,12 +212,12 @@ class ArchiveProxy:
                 reader, writer = await asyncio.open_connection(*self._archive)
                 try:
                     writer.write(request.forwarded())
-                    answer = await reader.read(-1)
+                    response = await reader.read(-1)
                 finally:
                     writer.close()
         except (OSError, TimeoutError) as error:
             return _failure(request, 500, "InternalError", f"the archive does not answer: {error}")
-        head, _, body = answer.partition(b"\r\n\r\n")
+        head, _, body = response.partition(b"\r\n\r\n")
         status, *lines = head.split(b"\r\n")
         kept = [line for line in lines if line.partition(b":")[0].lower() != b"connection"]
         return b"\r\n".join([status, *kept]) + b"\r\n\r\n" + body

@@ -163,8 +163,8 @@ async def cross(disk: str, host: str, port: int, target: str, timeout_s: float) 
             reader, writer = await asyncio.open_connection(host, port)
             try:
                 writer.write(f"GET {target} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n".encode())
-                answer = await reader.read(CHUNK_BYTES)
-                result = "answered" if answer.startswith(b"HTTP/1.1 ") else "broken"
+                response = await reader.read(CHUNK_BYTES)
+                result = "answered" if response.startswith(b"HTTP/1.1 ") else "broken"
             finally:
                 writer.transport.abort()
     except TimeoutError:
@@ -228,10 +228,10 @@ async def _serve(disk: str, reader: asyncio.StreamReader, writer: asyncio.Stream
         asked = json.loads(line)
         try:
             result = COMMANDS[asked["do"]](disk, *asked["with"])
-            answer = {"result": await result if asyncio.iscoroutine(result) else result}
+            response = {"result": await result if asyncio.iscoroutine(result) else result}
         except Exception as error:  # the harness must learn of any error
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        writer.write(json.dumps(answer).encode() + b"\n")
+            response = {"error": f"{type(error).__name__}: {error}"}
+        writer.write(json.dumps(response).encode() + b"\n")
     writer.close()
 
 

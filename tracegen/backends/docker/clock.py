@@ -56,12 +56,12 @@ class NodeClock:
 async def reported_skew_ms(connection: HttpConnection, target: str) -> float | None:
     """The error of the date in a node's answer to `GET target` in ms, to the second; None if it does not answer."""
     try:
-        answer = await connection.request("GET", target, (), None, RESPONSE_S)
+        response = await connection.request("GET", target, (), None, RESPONSE_S)
     except (Lost, NotSent):
         return None
     finally:
         connection.close()
-    date = answer.headers.get(b"date")
+    date = response.headers.get(b"date")
     if date is None:
         return None
     return (parsedate_to_datetime(date.decode("latin-1")).timestamp() - time.time()) * 1000

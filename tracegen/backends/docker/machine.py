@@ -90,15 +90,15 @@ class Machine:
             raise HarnessError(f"the machine of {self.node} is not up")
         try:
             self._socket.sendall(_line(command, arguments))
-            answer = b""
-            while not answer.endswith(b"\n"):
+            response = b""
+            while not response.endswith(b"\n"):
                 chunk = self._socket.recv(65536)
                 if not chunk:
                     raise ConnectionError("it hung up")
-                answer += chunk
+                response += chunk
         except OSError as error:
             raise HarnessError(f"the machine of {self.node} does not do {command}: {error}") from error
-        return self._result(command, answer)
+        return self._result(command, response)
 
     async def ask(self, command: str, *arguments: object) -> Any:
         """Like `run`, for slow commands: it does not block the event loop."""
@@ -106,12 +106,12 @@ class Machine:
             reader, writer = await asyncio.open_connection(self.host, AGENT_PORT)
             try:
                 writer.write(_line(command, arguments))
-                answer = await reader.readline()
+                response = await reader.readline()
             finally:
                 writer.close()
         except OSError as error:
             raise HarnessError(f"the machine of {self.node} does not do {command}: {error}") from error
-        return self._result(command, answer)
+        return self._result(command, response)
 
     def close(self) -> None:
         if self._socket is not None:

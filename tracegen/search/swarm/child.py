@@ -81,12 +81,12 @@ def serve(descriptor: int) -> None:
             function, arguments = pipe.recv()
         except (EOFError, OSError):
             return
-        answer: tuple[bool, Any]
+        response: tuple[bool, Any]
         try:
-            answer = True, function(*arguments)
+            response = True, function(*arguments)
         except Exception as error:
-            answer = False, error
+            response = False, error
         try:
-            pipe.send(answer)
+            pipe.send(response)
         except OSError:
             return

@@ -45,13 +45,13 @@ async def until_ready(node: str, address: tuple[str, int], death: Callable[[], s
             if died is not None:
                 raise HarnessError(died)
             try:
-                answer = await connection.request("GET", HEALTH, (), None, 5 * RESPONSE_S)
+                response = await connection.request("GET", HEALTH, (), None, 5 * RESPONSE_S)
             except (NotSent, Lost) as error:
                 result = str(error)
             else:
-                if says_ready(answer):
+                if says_ready(response):
                     return
-                result = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
+                result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
             await asyncio.sleep(POLL_S)
     finally:
         connection.close()
@@ -83,8 +83,8 @@ async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONS
     for limit_s, node in product(sorted({RESPONSE_S, timeout_s}), cluster.nodes):
         connection = cluster.connection(node)
         try:
-            answer = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, limit_s)
-            return msgspec.json.decode(answer.body, type=_Resolved).replicas[0]
+            response = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, limit_s)
+            return msgspec.json.decode(response.body, type=_Resolved).replicas[0]
         except (NotSent, Lost, msgspec.MsgspecError, IndexError) as error:
             reasons.append(f"{node}: {error}")
         finally:

@@ -91,11 +91,11 @@ class RegisterClient(Client):
     def _ask(
         self, method: str, key: str, statuses: tuple[int, ...], body: str | None = None, *headers: tuple[str, str]
     ) -> Response:
-        answer = _request(self._node, method, f"{BLOBS}/{quote(key)}", body, *headers)
-        if answer.status not in statuses:
-            error = Refused if refused(answer).outcome == "failed" else OSError
-            raise error(f"{answer.status} {answer.body.decode(errors='replace')}")
-        return answer
+        response = _request(self._node, method, f"{BLOBS}/{quote(key)}", body, *headers)
+        if response.status not in statuses:
+            error = Refused if refused(response).outcome == "failed" else OSError
+            raise error(f"{response.status} {response.body.decode(errors='replace')}")
+        return response
 
 
 def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Response:

@@ -55,8 +55,8 @@ class Liar:
                         await reader.readexactly(nbd.REQUEST.size)
                     )
                     content = await reader.readexactly(size) if _KINDS[command] == "write" else bytes(size)
-                    answer = self._execute(_KINDS[command], start, content, fua)
-                    writer.write(nbd.REPLY.pack(nbd.REPLY_MAGIC, 0, cookie) + answer)
+                    response = self._execute(_KINDS[command], start, content, fua)
+                    writer.write(nbd.REPLY.pack(nbd.REPLY_MAGIC, 0, cookie) + response)
             self._lose_power()
 
     def _execute(self, kind: str, start: int, content: bytes, fua: bool) -> bytes:

@@ -59,9 +59,9 @@ class NbdDevice:
         self._waiting[request.number] = length if request.kind == "read" else 0, reply
         header = REQUEST.pack(REQUEST_MAGIC, request.fua, COMMANDS[request.kind], request.number, start, length)
         self._writer.write(header + content)
-        if (answer := await asyncio.shield(reply)) is None:
+        if (response := await asyncio.shield(reply)) is None:
             raise DeviceError("an error, or no reply")
-        return answer
+        return response
 
     async def cut(self) -> None:
         """Drop the connection, without a word."""

@@ -54,10 +54,10 @@ class ToyClient(Client):
                 connection.request("PUT", f"/{call.key}", str(call.argument))
             else:
                 connection.request("GET", f"/{call.key}")
-            answer = connection.getresponse()
-            text = answer.read().decode()
-        if answer.status == 507:
+            response = connection.getresponse()
+            text = response.read().decode()
+        if response.status == 507:
             raise Refused(text)
-        if answer.status not in (200, 404):
+        if response.status not in (200, 404):
             raise OSError(text)
         return int(text) if text else None  # values are integers; a key that was never written reads as None

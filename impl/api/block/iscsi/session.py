@@ -83,16 +83,16 @@ class Session:
     async def _execute(self, nexus: Nexus, request: Pdu) -> None:
         expected = request.word(20)
         task = Task(nexus, int.from_bytes(request.lun), request.header[32:], b"")
-        status, sense, answer = GOOD, b"", b""
+        status, sense, response = GOOD, b"", b""
         try:
             if request.flags & WRITES:
                 task.received = await self._collect(request, min(expected, TRANSFER_BYTES_MAX))
-            answer = await execute(task)
+            response = await execute(task)
         except Failed as failure:
             status, sense = failure.status, failure.sense
         del self._requests[request.tag]  # now, so that the response opens the window
-        sent = self._send_data(request, answer[:expected] if request.flags & READS else b"")
-        residual = (len(answer) or task.wanted_bytes) - expected
+        sent = self._send_data(request, response[:expected] if request.flags & READS else b"")
+        residual = (len(response) or task.wanted_bytes) - expected
         flags = FINAL | (OVERFLOW if residual > 0 else UNDERFLOW if residual else 0)
         header = Header(Opcode.RESPONSE, request.tag, flags, status=status, tail=(sent, 0, abs(residual)))
         self._link.send(header, sense and len(sense).to_bytes(2) + sense)

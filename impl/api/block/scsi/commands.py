@@ -49,8 +49,8 @@ async def execute(task: Task) -> bytes:
 
 async def _report_opcodes(task: Task) -> bytes:
     timeouts = NO_TIMEOUTS if task.cdb[2] & RCTD else b""
-    answer = _one_opcode(task, timeouts) if task.cdb[2] & 7 else _all_opcodes(timeouts)
-    return answer[: task.number(6, 10)]
+    response = _one_opcode(task, timeouts) if task.cdb[2] & 7 else _all_opcodes(timeouts)
+    return response[: task.number(6, 10)]
 
 
 def _all_opcodes(timeouts: bytes) -> bytes:

@@ -44,12 +44,12 @@ async def inquiry(task: Task) -> bytes:
     if task.cdb[1] & 1:
         pages = _vital_pages(task.disk.uid)
         require(code in pages)
-        answer = struct.pack(">BBH", kind, code, len(pages[code])) + pages[code]
+        response = struct.pack(">BBH", kind, code, len(pages[code])) + pages[code]
     else:
         require(not code)
         rest = struct.pack(">2xB8s16s4s22x4H8x", CMDQUE, b"AMBERIO ", b"Volume".ljust(16), b"1   ", *STANDARDS)
-        answer = struct.pack(">BxBBB", kind, SPC_4, HISUP_FORMAT_2, len(rest)) + rest
-    return answer[: task.number(3, 5)]
+        response = struct.pack(">BxBBB", kind, SPC_4, HISUP_FORMAT_2, len(rest)) + rest
+    return response[: task.number(3, 5)]
 
 
 async def read_capacity_10(task: Task) -> bytes:

@@ -300,9 +300,9 @@ class Multipart:
 
     async def delete_bucket(self, call: Call) -> Response:
         """DeleteBucket. Deletes the bucket's uploads and their parts too."""
-        answer = await self._buckets.delete(call)
+        response = await self._buckets.delete(call)
         await self.registers.end_all(call.found)
-        return answer
+        return response
 
     async def list_parts(self, call: Call) -> Response:
         """ListParts."""

@@ -46,11 +46,13 @@ class Face:
         named = {name.lower().encode(): value.encode("latin-1") for name, value in (headers or {}).items()}
         request = Request(method, path, query, named, f"r{self._count}")
         request.body = body
-        answer = await self.api.handle(request)
+        response = await self.api.handle(request)
         body = (
-            answer.body if isinstance(answer.body, bytes) else b"".join([bytes(piece) async for piece in answer.body])
+            response.body
+            if isinstance(response.body, bytes)
+            else b"".join([bytes(piece) async for piece in response.body])
         )
-        return Reply(answer.status, {name.lower(): value for name, value in answer.headers}, body)
+        return Reply(response.status, {name.lower(): value for name, value in response.headers}, body)
 
 
 def run(

@@ -33,8 +33,8 @@ def test_changes_at_the_same_time_are_all_made(path: str) -> None:
                 nodes[number % 3].request("PUT", path, query, body, {"amz-sdk-invocation-id": f"{number}"})
             )
 
-        answers = await asyncio.gather(*map(change, range(AT_ONCE)))
-        assert {answer.status for answer in answers} <= {200, 204}
+        responses = await asyncio.gather(*map(change, range(AT_ONCE)))
+        assert {response.status for response in responses} <= {200, 204}
         register = f"/b/{path[1:]}" if path == BUCKET else path[1:]
         assert first.node.heads[register].generation == AT_ONCE + 1
 

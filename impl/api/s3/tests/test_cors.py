@@ -46,27 +46,27 @@ def test_a_preflight_is_answered_by_the_first_rule_that_lets_it(
     check_rules(rules)
     rule = first_match(rules, origin, method, names)
     try:
-        answer = dict(preflight(rules, origin, method, ", ".join(names)))
+        response = dict(preflight(rules, origin, method, ", ".join(names)))
     except CorsForbidden:
         assert rule is None
         return
     assert rule is not None
-    assert answer["access-control-allow-methods"] == ", ".join(rule.allowed_methods)
-    assert answer.get("access-control-max-age") == (None if rule.max_age_s is None else str(rule.max_age_s))
-    assert answer.get("access-control-expose-headers", "") == ", ".join(rule.expose_headers)
-    assert answer.get("access-control-allow-headers", "") == ", ".join(name.lower() for name in names)
-    assert answer["access-control-allow-origin"] in (origin, "*")
+    assert response["access-control-allow-methods"] == ", ".join(rule.allowed_methods)
+    assert response.get("access-control-max-age") == (None if rule.max_age_s is None else str(rule.max_age_s))
+    assert response.get("access-control-expose-headers", "") == ", ".join(rule.expose_headers)
+    assert response.get("access-control-allow-headers", "") == ", ".join(name.lower() for name in names)
+    assert response["access-control-allow-origin"] in (origin, "*")
     # browsers refuse an answer with both
-    assert (answer["access-control-allow-origin"] == "*") != ("access-control-allow-credentials" in answer)
+    assert (response["access-control-allow-origin"] == "*") != ("access-control-allow-credentials" in response)
 
 
 @given(RULES, ORIGINS, METHOD)
 def test_a_request_is_answered_as_its_preflight_was(rules: list[CorsRule], origin: str, method: str) -> None:
-    answer = actual(rules, origin, method)
+    response = actual(rules, origin, method)
     if first_match(rules, origin, method, []):
-        assert answer == preflight(rules, origin, method, None)
+        assert response == preflight(rules, origin, method, None)
     else:
-        assert not any(name.startswith("access-control-") for name, _ in answer)
+        assert not any(name.startswith("access-control-") for name, _ in response)
 
 
 ANY_HEADER = CorsRule(("*",), ("GET",), ("*",))
@@ -75,16 +75,16 @@ ANY_HEADER = CorsRule(("*",), ("GET",), ("*",))
 @given(st.text("ab,\r\n\0: é", max_size=9))
 def test_no_header_of_a_preflight_can_add_a_line_to_the_answer(names: str) -> None:
     try:
-        answer = preflight([ANY_HEADER], "http://a.b", "GET", names)
+        response = preflight([ANY_HEADER], "http://a.b", "GET", names)
     except CorsForbidden:
         return
-    assert not any(re.search(r"[^ -~]", value) for _, value in answer)
+    assert not any(re.search(r"[^ -~]", value) for _, value in response)
 
 
 def test_names_of_headers_are_the_same_in_any_case() -> None:
     rule = CorsRule(("*",), ("GET",), ("Authorization", "X-Amz-*"))
-    answer = preflight([rule], "http://a.b", "GET", "AUTHORIZATION,x-amz-DATE")
-    assert ("access-control-allow-headers", "authorization, x-amz-date") in answer
+    response = preflight([rule], "http://a.b", "GET", "AUTHORIZATION,x-amz-DATE")
+    assert ("access-control-allow-headers", "authorization, x-amz-date") in response
 
 
 EXAMPLE = [

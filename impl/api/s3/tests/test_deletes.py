@@ -44,9 +44,9 @@ async def delete_in_a_batch(face: Face, etag: str | None, size_bytes: int | None
     members["LastModifiedTime"] = None if modified_at_s is None else formatdate(modified_at_s, usegmt=True)
     elements = "".join(f"<{name}>{value}</{name}>" for name, value in members.items() if value is not None)
     document = f"<Delete><Object>{elements}</Object><Object><Key>other</Key></Object></Delete>".encode()
-    answer = await face.request("POST", BUCKET, "delete", document, {"amz-sdk-invocation-id": "many"})
-    assert answer.status == 200 and b"<Deleted><Key>other</Key>" in answer.body
-    return answer
+    response = await face.request("POST", BUCKET, "delete", document, {"amz-sdk-invocation-id": "many"})
+    assert response.status == 200 and b"<Deleted><Key>other</Key>" in response.body
+    return response
 
 
 @pytest.mark.parametrize("found", FOUND)
@@ -62,13 +62,13 @@ def test_a_delete_is_done_if_and_only_if_all_its_conditions_hold(delete: Delete,
                 await face.request("PUT", KEY, body=b"body")
             if found == "deleted":
                 await face.request("DELETE", KEY)
-            answer = await delete(face, *conditions)
+            response = await delete(face, *conditions)
             wrong = expected(found, *conditions)
-            assert (answer.text("Code") if answer.body else None) == wrong, conditions
+            assert (response.text("Code") if response.body else None) == wrong, conditions
             head = face.node.heads.get("the-bucket/k")
             assert (head is None or head.deleted) == (found != "object" or wrong is None), conditions
             if wrong is None:  # a retry after a lost answer
-                assert (await delete(face, *conditions)).status == answer.status
+                assert (await delete(face, *conditions)).status == response.status
                 assert face.node.heads.get("the-bucket/k") == head
 
     run(story)
@@ -97,11 +97,11 @@ def test_each_member_of_a_batch_has_its_own_outcome() -> None:
     document = document.replace("<Key>absent</Key>", "<Key>absent</Key><ETag>e</ETag>")
 
     async def story(face: Face) -> None:
-        answer = await face.request("POST", BUCKET, "delete", f"<Delete>{document}</Delete>".encode())
-        assert answer.status == 200
+        response = await face.request("POST", BUCKET, "delete", f"<Delete>{document}</Delete>".encode())
+        assert response.status == 200
         for key, code in members.items():
             entry = f"<Error><Key>{key}</Key><Code>{code}</Code>" if code else f"<Deleted><Key>{key}</Key>"
-            assert entry.encode() in answer.body
+            assert entry.encode() in response.body
 
     run(story, Breaks())
 

@@ -55,9 +55,9 @@ def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied
             stored = Stored(None, (PartRef("0" * 64, size_bytes),), size_bytes, "an-etag")
         await face.node.write("the-bucket/native", stored, condition=NO_CONDITION, write_id=None, content_type="")
         headers = {"x-amz-copy-source": f"{BUCKET}/native", "x-amz-metadata-directive": "REPLACE"}
-        answer = await face.request("PUT", f"{BUCKET}/{copied}", headers=headers)
+        response = await face.request("PUT", f"{BUCKET}/{copied}", headers=headers)
         made = checksum_of(Algorithm.CRC64NVME, bytes(size_bytes)).value
-        assert (answer.text("ChecksumCRC64NVME"), answer.text("ChecksumType")) == (made, "FULL_OBJECT")
+        assert (response.text("ChecksumCRC64NVME"), response.text("ChecksumType")) == (made, "FULL_OBJECT")
         read = await face.request("HEAD", f"{BUCKET}/{copied}", headers={"x-amz-checksum-mode": "ENABLED"})
         assert read.headers["x-amz-checksum-crc64nvme"] == made
 

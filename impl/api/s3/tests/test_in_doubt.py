@@ -82,9 +82,9 @@ def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Respons
             return asyncio.run_coroutine_threadsafe(handled(*arguments, **more), loop).result()  # type: ignore[arg-type]
 
         await handled("PUT", "/the-bucket")
-        answer = await asyncio.to_thread(write, send)
+        response = await asyncio.to_thread(write, send)
         assert node.heads[PATH].generation == 1
-        return answer
+        return response
 
-    answer = asyncio.run(story())
-    assert (answer.status, dict(answer.headers)["x-amberio-outcome"]) == (503, "unknown")
+    response = asyncio.run(story())
+    assert (response.status, dict(response.headers)["x-amberio-outcome"]) == (503, "unknown")

@@ -156,10 +156,10 @@ def test_a_wish_that_is_not_granted_fails_the_request_and_changes_nothing() -> N
         for row, name in (*REFUSED, *unknown):
             if (row.name, name) in ELEMENTS:
                 continue
-            answer = await face.request(**request_with(row, name))
-            assert 400 <= answer.status <= 501, (row.name, name)
+            response = await face.request(**request_with(row, name))
+            assert 400 <= response.status <= 501, (row.name, name)
             if row.place[0] != "HEAD":
-                assert name in answer.body.decode(), (row.name, name)
+                assert name in response.body.decode(), (row.name, name)
             assert face.node.heads == before, (row.name, name)
 
     run(story)
@@ -225,8 +225,8 @@ def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error()
                 root = shape.members[shape.serialization["payload"]].serialization["name"]
                 path = [root, *name.split("/")[:-1]]
                 body = "".join([*(f"<{each}>" for each in path), *(f"</{each}>" for each in reversed(path))])
-                answer = await face.request(**request_with(row, "user-agent"), body=body.encode())
-                assert answer.error == "NotImplemented" and name[:-2] in answer.body.decode(), (row.name, name)
+                response = await face.request(**request_with(row, "user-agent"), body=body.encode())
+                assert response.error == "NotImplemented" and name[:-2] in response.body.decode(), (row.name, name)
 
     run(story)
 

@@ -155,8 +155,11 @@ def test_an_object_that_is_sent_without_a_checksum_gets_one(headers: dict[str, s
         made = checksum_of(Algorithm.CRC64NVME, b"abc").value
         put = await face.request("PUT", KEY, body=b"abc", headers=headers)
         got = await face.request("GET", KEY, headers={"x-amz-checksum-mode": "ENABLED"})
-        for answer in (put, got):
-            assert (answer.headers["x-amz-checksum-crc64nvme"], answer.headers["x-amz-checksum-type"]) == (made, FULL)
+        for response in (put, got):
+            assert (response.headers["x-amz-checksum-crc64nvme"], response.headers["x-amz-checksum-type"]) == (
+                made,
+                FULL,
+            )
         assert "x-amz-checksum-crc64nvme" not in (await face.request("GET", KEY)).headers
 
     run(story)

@@ -20,8 +20,8 @@ class Call(msgspec.Struct, frozen=True):
 
     async def put_to(self, face: Face) -> None:
         headers = dict(self.headers) | {"amz-sdk-invocation-id": "always the same"}
-        answer = await face.request(self.method, self.path, self.query, self.body, headers)
-        assert answer.status in (200, 204), answer
+        response = await face.request(self.method, self.path, self.query, self.body, headers)
+        assert response.status in (200, 204), response
 
 
 PUTS = (
@@ -81,12 +81,12 @@ def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -
 def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_changed() -> None:
     async def story(face: Face) -> None:
         headers = {"amz-sdk-invocation-id": "1", "x-amz-copy-source": "the-bucket/source"}
-        answers = []
+        responses = []
         for body in (b"one", b"two"):
             await face.request("PUT", f"{BUCKET}/source", body=body)
-            answers.append(await face.request("PUT", KEY, headers=headers))
-        assert answers[0].text("ChecksumCRC64NVME")
-        assert answers[0].body == answers[1].body
+            responses.append(await face.request("PUT", KEY, headers=headers))
+        assert responses[0].text("ChecksumCRC64NVME")
+        assert responses[0].body == responses[1].body
 
     run(story)
 

@@ -106,8 +106,8 @@ async def _unshipped(shared: Shared, archive: ArchiveBehind) -> list[str]:
 
 
 async def _state(shared: Shared, node: str) -> _State:
-    answer = await _ask(shared.cluster.connection(node), node, STATE)
-    return msgspec.json.decode(answer.body, type=_State)
+    response = await _ask(shared.cluster.connection(node), node, STATE)
+    return msgspec.json.decode(response.body, type=_State)
 
 
 async def _read_everything(shared: Shared, prefix: str) -> dict[str, Current]:
@@ -131,9 +131,9 @@ async def _read_everything(shared: Shared, prefix: str) -> dict[str, Current]:
 async def _current(connection: Connection, node: str, item: _Item) -> Current:
     if item.deleted:
         return Current(item.generation, None)
-    answer = await _ask(connection, node, f"{BLOBS}/{quote(item.path)}")
-    generation = int(answer.headers.get(b"x-amberio-generation", b"0"))
-    return Current(generation, hashlib.sha256(answer.body).hexdigest(), len(answer.body))
+    response = await _ask(connection, node, f"{BLOBS}/{quote(item.path)}")
+    generation = int(response.headers.get(b"x-amberio-generation", b"0"))
+    return Current(generation, hashlib.sha256(response.body).hexdigest(), len(response.body))
 
 
 async def _ask(connection: Connection, node: str, target: str) -> Response:
@@ -142,14 +142,14 @@ async def _ask(connection: Connection, node: str, target: str) -> Response:
     end_s = clock() + SETTLED_S
     while True:
         try:
-            answer = await connection.request("GET", target, (), None, ASK_S)
+            response = await connection.request("GET", target, (), None, ASK_S)
         except (Lost, NotSent) as error:
             result = str(error)
         else:
-            if answer.status == 200:
-                return answer
-            result = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
-            if answer.status < 500:
+            if response.status == 200:
+                return response
+            result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
+            if response.status < 500:
                 raise _NoResponse(f"{node} answers GET {target} with {result}")
         if clock() > end_s:
             raise _NoResponse(f"{node} does not answer GET {target}: {result}")

@@ -182,14 +182,14 @@ class S3Behind:
 
     async def _ask(self, target: str, put: Existing | None = None) -> Response:
         try:
-            answer = await request(self._address, target, READ_S, put)
+            response = await request(self._address, target, READ_S, put)
         except (Lost, NotSent) as error:
             raise HarnessError(f"the archive's server does not answer: {error}{self._last_lines()}") from error
-        if answer.status != 200:
-            reason = answer.body[:200].decode("utf-8", "replace")
+        if response.status != 200:
+            reason = response.body[:200].decode("utf-8", "replace")
             method = "GET" if put is None else "PUT"
-            raise HarnessError(f"the archive answers {answer.status} to {method} {target}: {reason}")
-        return answer
+            raise HarnessError(f"the archive answers {response.status} to {method} {target}: {reason}")
+        return response
 
     async def _until_ready(self, ended: Callable[[], str | None]) -> None:
         clock = asyncio.get_running_loop().time

@@ -59,13 +59,13 @@ class Archive:
                 statuses.append(status)
                 return start_response(status, *about)
 
-            answer = list(self._moto(environ, begin))
+            response = list(self._moto(environ, begin))
             after = self._object(key)
             if after is not before:
                 self._log_change(key, after, environ)
             elif statuses and statuses[0].startswith("412"):
                 self._log_change(key, None, environ, is_refused=True)
-            return answer
+            return response
 
     def _object(self, key: str) -> Any:
         """The object that moto has under this key."""

@@ -37,8 +37,8 @@ class CatalogDrill(Drill):
         for name in NAMESPACES:
             table = {"name": "t", "schema": appends.SCHEMA, "properties": appends.REBASING}
             for url, body in (("/namespaces", {"namespace": [name]}), (f"/namespaces/{name}/tables", table)):
-                if (answer := await self._send("POST", url, body, self._key(), 3 * TIMEOUT_S)).status != 200:
-                    raise HarnessError(f"POST {url} is answered with {answer.status}: {answer.body[:300]!r}")
+                if (response := await self._send("POST", url, body, self._key(), 3 * TIMEOUT_S)).status != 200:
+                    raise HarnessError(f"POST {url} is answered with {response.status}: {response.body[:300]!r}")
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
@@ -97,21 +97,21 @@ class CatalogDrill(Drill):
         for step in steps:
             key = self._key()
             for _ in range(2):
-                if (answer := await self._send(*step, key)).status >= 300:
-                    self.wrong += [f"{step} is answered with {answer.body[:200]!r}"] if answer.status < 500 else []
+                if (response := await self._send(*step, key)).status >= 300:
+                    self.wrong += [f"{step} is answered with {response.body[:200]!r}"] if response.status < 500 else []
                     return
 
     async def _read(self, target: str) -> bytes | None:
-        if 300 <= (answer := await self.ask("GET", target)).status < 500:
-            self.wrong.append(f"GET {target} is answered with {answer.body[:300]!r}")
-        return answer.body if answer.status == 200 else None
+        if 300 <= (response := await self.ask("GET", target)).status < 500:
+            self.wrong.append(f"GET {target} is answered with {response.body[:300]!r}")
+        return response.body if response.status == 200 else None
 
     async def _send(self, method: str, url: str, body: Json, key: dict[str, str], times: int = SENDS_MAX) -> Response:
         for _ in range(times):
-            if (answer := await self.ask(method, CATALOG + url, json.dumps(body), key)).status < 500:
+            if (response := await self.ask(method, CATALOG + url, json.dumps(body), key)).status < 500:
                 break
             await asyncio.sleep(PAUSE_S)
-        return answer
+        return response
 
     def _key(self) -> dict[str, str]:
         return appends.idempotency_key(self.now_ms(), next(self._ticks))

@@ -72,7 +72,7 @@ class DeliveriesDrill(Drill):
 
     async def _versions(self, bucket: str, key: str) -> dict[int, str] | None:
         """The start of each version's ETag by its id, oldest first; "" for a delete marker."""
-        if (answer := await self.ask("GET", f"/{bucket}?versions&prefix={key}")).status != 200:
+        if (response := await self.ask("GET", f"/{bucket}?versions&prefix={key}")).status != 200:
             return None
-        listed = reversed(ElementTree.fromstring(answer.body).findall("*[{*}VersionId]"))
+        listed = reversed(ElementTree.fromstring(response.body).findall("*[{*}VersionId]"))
         return {int(each.findtext("{*}VersionId", "")): each.findtext("{*}ETag", "")[1:9] for each in listed}

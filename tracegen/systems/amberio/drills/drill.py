@@ -84,9 +84,9 @@ class Drill(ABC):
     async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
         """Create or configure a bucket. Raises HarnessError."""
         for _ in range(TIMEOUT_S):
-            if (answer := await self.ask("PUT", target, body, headers)).status == 200:
+            if (response := await self.ask("PUT", target, body, headers)).status == 200:
                 return
-        raise HarnessError(f"PUT {target} is answered with {answer.status}: {answer.body[:300]!r}")
+        raise HarnessError(f"PUT {target} is answered with {response.status}: {response.body[:300]!r}")
 
     async def _client(self) -> None:
         while not self._is_over and not self.wrong:

@@ -71,6 +71,6 @@ class LifecycleDrill(Drill):
 
     async def _supersede(self, target: str) -> None:
         """Of three versions, the second must stay. So may the first, if a clock that is ahead dated the second."""
-        answers = [await self.ask("PUT", target, "again") for _ in range(3)]
-        if all(answer.status == 200 for answer in answers):
-            self._kept.append(f"{target}?versionId={header(answers[1], b'x-amz-version-id')}")
+        responses = [await self.ask("PUT", target, "again") for _ in range(3)]
+        if all(response.status == 200 for response in responses):
+            self._kept.append(f"{target}?versionId={header(responses[1], b'x-amz-version-id')}")

@@ -85,33 +85,35 @@ class LoggedBucketsDrill(Drill):
         owed, kind = self._answered, self.rng.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
         body: bytes | None = None
         if kind == "delete":
-            answer = await self.ask("DELETE", f"/{path}")
+            response = await self.ask("DELETE", f"/{path}")
         else:
             body = MARK + self.rng.randbytes(LARGE_BYTES if kind == "large" else 20)
             absent = {"if-none-match": "*"} if bodies.get(path) is None else {}
-            answer = await (self._upload(path, body) if kind == "upload" else self.ask("PUT", f"/{path}", body, absent))
-        if answer.status >= 500:
+            response = await (
+                self._upload(path, body) if kind == "upload" else self.ask("PUT", f"/{path}", body, absent)
+            )
+        if response.status >= 500:
             return None
-        seq = int(header(answer, b"x-amberio-seq") or -1)
+        seq = int(header(response, b"x-amberio-seq") or -1)
         is_new = body is not None or bodies.get(path) is not None
-        if answer.status not in (200, 204) or seq < owed + is_new:
-            self.wrong.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(answer)}")
+        if response.status not in (200, 204) or seq < owed + is_new:
+            self.wrong.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(response)}")
             return None
         self._answered = max(seq, self._answered)
         return _Past(seq, {**bodies, path: body}, self.now_ms())
 
     async def _upload(self, path: str, body: bytes) -> Response:
         """The answer to the last request of an upload in two parts, or to the first one that failed."""
-        answer = await self.ask("POST", f"/{path}?uploads")
-        if answer.status != 200:
-            return answer
-        target, parts = f"/{path}?uploadId={_texts(answer, 'UploadId')[0]}", ""
+        response = await self.ask("POST", f"/{path}?uploads")
+        if response.status != 200:
+            return response
+        target, parts = f"/{path}?uploadId={_texts(response, 'UploadId')[0]}", ""
         for number, piece in enumerate((body[:10], body[10:]), start=1):
-            if (answer := await self.ask("PUT", f"{target}&partNumber={number}", piece)).status != 200:
-                return answer
-            parts += xml(Part=xml(PartNumber=number, ETag=header(answer, b"etag")))
-        answer = await self.ask("POST", target, xml(CompleteMultipartUpload=parts))
-        return NO_RESPONSE if answer.status == 200 and b"<Error>" in answer.body else answer
+            if (response := await self.ask("PUT", f"{target}&partNumber={number}", piece)).status != 200:
+                return response
+            parts += xml(Part=xml(PartNumber=number, ETag=header(response, b"etag")))
+        response = await self.ask("POST", target, xml(CompleteMultipartUpload=parts))
+        return NO_RESPONSE if response.status == 200 and b"<Error>" in response.body else response
 
     async def _try_what_must_fail(self, folder: str, now: _Past) -> None:
         path, body = self.rng.choice(sorted(now.bodies.items()))
@@ -133,21 +135,21 @@ class LoggedBucketsDrill(Drill):
         path = folder + self.rng.choice(KEYS)
         body = past.bodies.get(path)
         start = self.rng.randrange(len(body or b" "))
-        answer = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
+        response = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
         listed = await self._list(folder, when)
         if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
             return  # it may have expired
-        if answer.status < 500 and not _is(answer, body and body[start:]):
-            self.wrong.append(f"{path} is read with {when} as {_told(answer)}, and was {body!r:.40}")
+        if response.status < 500 and not _is(response, body and body[start:]):
+            self.wrong.append(f"{path} is read with {when} as {_told(response)}, and was {body!r:.40}")
         if listed not in (None, wanted := sorted(path for path, body in past.bodies.items() if body is not None)):
             self.wrong.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
 
     async def _read_natively(self, path: str, body: bytes | None) -> None:
         """There, even a follower asks the log."""
-        answer = await self.ask("GET", f"{BLOBS}/{path}")
-        is_right = answer.status in (404, 410) if body is None else (answer.status, answer.body) == (200, body)
-        if answer.status < 500 and not is_right:
-            self.wrong.append(f"{path} is read by the native API as {_told(answer)}, and is {body!r:.40}")
+        response = await self.ask("GET", f"{BLOBS}/{path}")
+        is_right = response.status in (404, 410) if body is None else (response.status, response.body) == (200, body)
+        if response.status < 500 and not is_right:
+            self.wrong.append(f"{path} is read by the native API as {_told(response)}, and is {body!r:.40}")
 
     async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
         """The paths in a folder, by pages; None without an answer."""
@@ -155,10 +157,10 @@ class LoggedBucketsDrill(Drill):
         keys: list[str] = []
         for _ in range(len(KEYS) + 1):
             query = f"prefix={prefix}&max-keys={self.rng.randint(1, 3)}&marker={keys[-1] if keys else ''}"
-            if (answer := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
+            if (response := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
                 return None
-            keys += _texts(answer, "Key")
-            if _texts(answer, "IsTruncated") != ["true"]:
+            keys += _texts(response, "Key")
+            if _texts(response, "IsTruncated") != ["true"]:
                 break
         return [f"{bucket}/{key}" for key in keys]
 
@@ -182,15 +184,15 @@ class LoggedBucketsDrill(Drill):
         cursor: str | None = ""
         while cursor is not None and len(paths) == len(set(paths)):
             query = f"prefix=lo&limit={self.rng.choice((1, 2, 7))}&include_deleted={str(include_deleted).lower()}"
-            if (answer := await self.ask("GET", f"{BLOBS}?{query}{cursor and f'&cursor={cursor}'}")).status != 200:
+            if (response := await self.ask("GET", f"{BLOBS}?{query}{cursor and f'&cursor={cursor}'}")).status != 200:
                 return None
-            page = msgspec.json.decode(answer.body)
+            page = msgspec.json.decode(response.body)
             paths, cursor = paths + [item["path"] for item in page["items"]], page["next_cursor"]
         return paths
 
     async def _expect(self, method: str, target: str, headers: Mapping[str, str], status: int) -> None:
-        if status != (answer := await self.ask(method, target, "", headers)).status < 500:
-            self.wrong.append(f"{method} {target} with {headers} is answered with {_told(answer)}, not {status}")
+        if status != (response := await self.ask(method, target, "", headers)).status < 500:
+            self.wrong.append(f"{method} {target} with {headers} is answered with {_told(response)}, not {status}")
 
 
 def _is(answer: Response, content: bytes | None) -> bool:

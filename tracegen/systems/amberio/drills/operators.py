@@ -195,10 +195,10 @@ class RemoteOperators(Operators):
 
     async def send(self, topic: Topic, request: Request) -> bool:
         method, target = ("POST", MEMBERSHIP) if topic == "members" else ("PUT", f"{MEMBERSHIP}/pace")
-        answer = await self._request(self.rng.choice(self._cluster.nodes), method, target, request)
-        if answer is not None and answer.get("epoch", 0) > self._latest["epoch"]:
-            self._latest = {**self._latest, "epoch": answer["epoch"], "is_finalized": False}
-        return answer is not None
+        response = await self._request(self.rng.choice(self._cluster.nodes), method, target, request)
+        if response is not None and response.get("epoch", 0) > self._latest["epoch"]:
+            self._latest = {**self._latest, "epoch": response["epoch"], "is_finalized": False}
+        return response is not None
 
     async def present(self) -> Collection[str]:
         await self._look()
@@ -225,7 +225,7 @@ class RemoteOperators(Operators):
         body = None if request is None else msgspec.json.encode(request)
         try:
             with closing(self._cluster.connection(node)) as connection:
-                answer = await connection.request(method, target, headers, body, REQUEST_S)
+                response = await connection.request(method, target, headers, body, REQUEST_S)
         except (Lost, NotSent):
             return None
-        return msgspec.json.decode(answer.body) if answer.status == 200 else None
+        return msgspec.json.decode(response.body) if response.status == 200 else None

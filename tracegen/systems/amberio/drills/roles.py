@@ -62,5 +62,5 @@ class RolesDrill(Drill):
     async def _call(self, caller: Mapping[str, str], action: str, **parameters: str) -> Any:
         """The result; None after a refusal, or without an answer."""
         form = urlencode({"Action": action, **parameters})
-        answer = await self.ask("POST", "/", form, {"accept": "application/json", **caller})
-        return json.loads(answer.body) if answer.status == 200 else None
+        response = await self.ask("POST", "/", form, {"accept": "application/json", **caller})
+        return json.loads(response.body) if response.status == 200 else None

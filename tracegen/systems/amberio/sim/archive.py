@@ -196,19 +196,19 @@ class SimBucket:
         self.requests[asked.operation] += 1
         self.in_flight += 1
         self.in_flight_most = max(self.in_flight, self.in_flight_most)
-        answer: Fields = {}
+        response: Fields = {}
         error = fate.error
         if fate.is_done:
             self._fake_bucket.sent_at_s = asked.at_s
             try:
-                answer = asked.step()
+                response = asked.step()
             except Failure as refusal:
                 error = error or refusal
             if asked.operation in WRITES:
                 self.on_change()
-        size_bytes = answer["ContentLength"] if "Body" in answer else 0
+        size_bytes = response["ContentLength"] if "Body" in response else 0
         self._later(
-            asked.held_s("late_response"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent)
+            asked.held_s("late_response"), size_bytes, lambda: self._leave(asked, error or response, fate.is_silent)
         )
 
     def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:

@@ -122,8 +122,8 @@ class ArchiveDrill(Drill):
         """A node's index says what is archived, and which parts are on its disks."""
         if await self._put(target):
             await asyncio.sleep(SHIPPED_S)
-            answer = await self.ask("GET", f"{STATE}/index?prefix={target.removeprefix('/')}")
-            items = msgspec.json.decode(answer.body)["items"]
+            response = await self.ask("GET", f"{STATE}/index?prefix={target.removeprefix('/')}")
+            items = msgspec.json.decode(response.body)["items"]
             found = [
                 (item["target"], item["is_archived"], [part["is_here"] for part in item["ranges"]]) for item in items
             ]
@@ -152,9 +152,9 @@ class ArchiveDrill(Drill):
 
     async def _expect(self, method: str, target: str, body: str, status: int, content: bytes | None = None) -> None:
         """A node may fail to answer, but must not give another answer."""
-        answer = await self.ask(method, target, body)
-        if answer.status < 500 and (answer.status != status or content not in (None, answer.body)):
-            self.wrong.append(f"{method} {target} is answered with {answer.status} {answer.body[:200]!r}")
+        response = await self.ask(method, target, body)
+        if response.status < 500 and (response.status != status or content not in (None, response.body)):
+            self.wrong.append(f"{method} {target} is answered with {response.status} {response.body[:200]!r}")
 
     def _holders(self, target: str) -> list[str]:
         digest = hashlib.sha256(_body(target)).hexdigest()

@@ -77,8 +77,8 @@ class ArchiveOperatorDrill(Drill):
             found = state["imported"], state["left_out"], named, state["import_trouble"]
             self._expect("the import", found, (self._held - len(LEFT_OUT), len(LEFT_OUT), [*LEFT_OUT], None))
         for path in IMPORTED:
-            answer = await self._request("GET", f"/{path}" if path.startswith("found/") else f"{BLOBS}/{path}")
-            self._expect(f"the imported {path}", (answer.status, answer.body), (200, path.encode()))
+            response = await self._request("GET", f"/{path}" if path.startswith("found/") else f"{BLOBS}/{path}")
+            self._expect(f"the imported {path}", (response.status, response.body), (200, path.encode()))
 
     async def _on_demand(self) -> None:
         """Only what is asked for is archived, and then kept up to date. The index says which, page by page."""
@@ -86,8 +86,8 @@ class ArchiveOperatorDrill(Drill):
         for path in paths:
             await self.configure(f"/{path}", "first")
         await self._post(f"blobs/{ON_DEMAND}/unknown", 404)
-        answer = await self._post(f"blobs/{asked}", 200)
-        self._expect("an object archived on demand", (answer, self._has(asked)), (_archived(asked, 1), b"first"))
+        response = await self._post(f"blobs/{asked}", 200)
+        self._expect("an object archived on demand", (response, self._has(asked)), (_archived(asked, 1), b"first"))
         await self.configure(f"/{asked}", "second")
         await self._until(f"{asked} is kept up to date", lambda: self._has(asked) == b"second")
         await asyncio.sleep(LOOK_S)
@@ -156,8 +156,8 @@ class ArchiveOperatorDrill(Drill):
             if attempt == 2:  # too late, but from now on only the object's head knows of the upload
                 await self._request("DELETE", upload)
             for _ in range(1 if outage else WAIT_S):
-                answer = await self._request("POST", upload, parts)
-                if is_done := answer.status == 200 and b"<Error>" not in answer.body:
+                response = await self._request("POST", upload, parts)
+                if is_done := response.status == 200 and b"<Error>" not in response.body:
                     break
                 await asyncio.sleep(1)
             found = is_done, self._has(target.removeprefix("/"))
@@ -175,17 +175,17 @@ class ArchiveOperatorDrill(Drill):
             return await connection.request(method, target, [], body.encode(), WAIT_S)
 
     async def _post(self, operation: str, status: int) -> object:
-        answer = await self._request("POST", f"{STATE}/{operation}")
-        self._expect(f"the status of {operation}", answer.status, status)
-        return msgspec.json.decode(answer.body)
+        response = await self._request("POST", f"{STATE}/{operation}")
+        self._expect(f"the status of {operation}", response.status, status)
+        return msgspec.json.decode(response.body)
 
     async def _states_once(self, what: str, holds: Callable[[State], object]) -> list[State]:
         """The state of each node, once this holds for all."""
         states: list[State] = []
 
         async def look() -> bool:
-            answers = [await self._request("GET", STATE, node=node) for node in self._cluster.nodes]
-            states[:] = (msgspec.json.decode(answer.body) for answer in answers)
+            responses = [await self._request("GET", STATE, node=node) for node in self._cluster.nodes]
+            states[:] = (msgspec.json.decode(response.body) for response in responses)
             return all(map(holds, states))
 
         await self._look_until(what, look)

@@ -111,33 +111,33 @@ def _request(fake_bucket: FakeBucket, method: str, given: Fields) -> Request:
 def _answer(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
     key, upload = given.get("Key", ""), given.get("UploadId", "")
     condition = Condition(given.get("IfMatch", "").strip('"') or None, given.get("IfNoneMatch") == "*")
-    answer: Fields = {}
+    response: Fields = {}
     match operation:
         case "put_object":
-            answer = _etag(fake_bucket.put_object(key, _body(given), _label(given), condition))
+            response = _etag(fake_bucket.put_object(key, _body(given), _label(given), condition))
         case "get_object":
             first, last = map(int, given["Range"].removeprefix("bytes=").split("-"))
-            answer = _range(*fake_bucket.get_object(key, first, last + 1, condition.if_match), first)
+            response = _range(*fake_bucket.get_object(key, first, last + 1, condition.if_match), first)
         case "head_object":
-            answer = _described(fake_bucket.head_object(key))
+            response = _described(fake_bucket.head_object(key))
         case "delete_object":
             fake_bucket.delete_object(key, condition.if_match)
         case "list_objects":
-            answer = _listed(
+            response = _listed(
                 fake_bucket.list_objects(given.get("Prefix", ""), given.get("StartAfter"), given["MaxKeys"])
             )
         case "create_upload":
-            answer = {"UploadId": fake_bucket.create_upload(key, _label(given))}
+            response = {"UploadId": fake_bucket.create_upload(key, _label(given))}
         case "upload_part":
-            answer = _etag(fake_bucket.upload_part(upload, given["PartNumber"], _body(given)))
+            response = _etag(fake_bucket.upload_part(upload, given["PartNumber"], _body(given)))
         case "complete_upload":
             parts = [(part["PartNumber"], part["ETag"].strip('"')) for part in given["MultipartUpload"]["Parts"]]
-            answer = _etag(fake_bucket.complete_upload(upload, parts, condition))
+            response = _etag(fake_bucket.complete_upload(upload, parts, condition))
         case "abort_upload":
             fake_bucket.abort_upload(upload)
         case _:
             raise Failure(501, "NotImplemented")
-    return answer
+    return response
 
 
 def _body(given: Fields) -> bytes:
@@ -198,9 +198,9 @@ def _error(failure: Failure, method: str) -> Exception:
     if failure.status is not None:
         code = str(failure.status) if method == "head_object" else failure.code
         headers = {} if failure.retry_after_s is None else {"retry-after": f"{failure.retry_after_s:g}"}
-        answer = {
+        response = {
             "Error": {"Code": code},
             "ResponseMetadata": {"HTTPStatusCode": failure.status, "HTTPHeaders": headers},
         }
-        error = ClientError(answer, method.title().replace("_", ""))
+        error = ClientError(response, method.title().replace("_", ""))
     return error

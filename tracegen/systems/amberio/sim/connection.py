@@ -56,9 +56,9 @@ class SimConnection:
         if answered is CUT or isinstance(answered, str):
             raise Lost(f"the connection to {name} broke")
         await cluster.loop.sleep(latency_s)
-        answer, content = answered
-        named = {name.lower().encode(): value.encode("latin-1") for name, value in answer.headers}
-        return Response(answer.status, named, content)
+        response, content = answered
+        named = {name.lower().encode(): value.encode("latin-1") for name, value in response.headers}
+        return Response(response.status, named, content)
 
     def close(self) -> None:
         return None

@@ -468,16 +468,16 @@ class SimNode:
     ) -> None:
         asked = now.asked[number]
         request.received_ms = self.clock.now_ms()
-        answer = await respond_to(request, self._operation(now, request))
+        response = await respond_to(request, self._operation(now, request))
         running.flush()  # events must be written before the answer that depends on them
-        content = answer.body
+        content = response.body
         try:
             if not isinstance(content, bytes):
                 content = await transfer.take(content)
         except AmberioError:
             settle(asked, CUT)  # the answer's head has been sent, so an error can no longer be reported
         else:
-            settle(asked, (answer, content))
+            settle(asked, (response, content))
         finally:
             del now.serving[number], now.asked[number]
 

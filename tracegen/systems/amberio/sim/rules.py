@@ -66,9 +66,9 @@ class SimDeliveryClient:
     async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
         """Send the request to a node of the same cluster."""
         text = b"".join([piece async for piece in body.pieces()]).decode()
-        answer = await self._carry(lambda: self._drill.ask(method, url, text, headers))
-        named = {name.decode(): value.decode("latin-1") for name, value in answer.headers.items()}
-        return Reply(answer.status, named, answer.body)
+        response = await self._carry(lambda: self._drill.ask(method, url, text, headers))
+        named = {name.decode(): value.decode("latin-1") for name, value in response.headers.items()}
+        return Reply(response.status, named, response.body)
 
     async def _carry(self, arrive: Callable[[], Awaitable[T]]) -> T:
         """What is under way belongs to no node, so it outlives its sender."""

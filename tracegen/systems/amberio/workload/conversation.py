@@ -88,10 +88,10 @@ async def _ask(
     headers: Sequence[tuple[str, str]] = (),
     body: bytes | None = None,
 ) -> Response:
-    answer = await connection.request(method, target, headers, body, shared.workload.deadline_s)
-    if answer.status in (429, 500, 503, 507):
+    response = await connection.request(method, target, headers, body, shared.workload.deadline_s)
+    if response.status in (429, 500, 503, 507):
         raise _NoResponse
-    return answer
+    return response
 
 
 # -- the native API
@@ -149,12 +149,12 @@ async def _put_version(shared: Shared, connection: Connection, node: str, path: 
     client, begun_us = CLIENT + body.decode(), clock()
     write_id = f"s{shared.seed}-{client}-1"
     sha256 = hashlib.sha256(body).hexdigest()
-    answer, written = None, None
+    response, written = None, None
     try:
         target = f"/_/api/v1/blobs/{quote(path)}?versioned=true"
-        answer = await _ask(shared, connection, "PUT", target, (("x-amberio-write-id", write_id),), body)
-        if answer.status == 201:
-            written = msgspec.json.decode(answer.body, type=_Written)
+        response = await _ask(shared, connection, "PUT", target, (("x-amberio-write-id", write_id),), body)
+        if response.status == 201:
+            written = msgspec.json.decode(response.body, type=_Written)
             return written
         raise _NoResponse
     finally:
@@ -168,7 +168,7 @@ async def _put_version(shared: Shared, connection: Connection, node: str, path: 
                 invoke_us=begun_us,
                 return_us=None if written is None else clock(),
                 outcome="unknown" if written is None else "ok",
-                status=None if answer is None else answer.status,
+                status=None if response is None else response.status,
                 write_id=write_id,
                 generation=None if written is None else written.generation,
                 etag=None if written is None or written.etag is None else bare(written.etag),
@@ -248,12 +248,12 @@ async def _use_versions(shared: Shared, one: Connection, bucket: str) -> str:
 async def _delete_several(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
     """Delete two versions of an object in one request: both must be gone afterwards."""
     puts = [await _ask(shared, one, "PUT", f"{bucket}/several", (), body) for body in (b"one", b"other")]
-    versions = [header(answer, b"x-amz-version-id") for answer in puts]
+    versions = [header(response, b"x-amz-version-id") for response in puts]
     members = "".join(f"<Object><Key>several</Key><VersionId>{each}</VersionId></Object>" for each in versions)
     headers = (("amz-sdk-invocation-id", f"talk-{shared.seed}"),)
-    answer = await _ask(shared, one, "POST", f"{bucket}?delete", headers, f"<Delete>{members}</Delete>".encode())
-    if answer.status != 200 or b"<Error>" in answer.body:
-        yield f"two versions cannot be deleted at once: {answer.status} {answer.body[:200]!r}"
+    response = await _ask(shared, one, "POST", f"{bucket}?delete", headers, f"<Delete>{members}</Delete>".encode())
+    if response.status != 200 or b"<Error>" in response.body:
+        yield f"two versions cannot be deleted at once: {response.status} {response.body[:200]!r}"
         return
     for version in versions:
         found = await _ask(shared, one, "GET", f"{bucket}/several?versionId={version}")

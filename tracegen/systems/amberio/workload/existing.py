@@ -84,12 +84,12 @@ async def _await_import(connection: Connection) -> str:
     try:
         while clock() < end_s:
             try:
-                answer = await connection.request("GET", STATE, (), None, ASK_S)
+                response = await connection.request("GET", STATE, (), None, ASK_S)
             except (Lost, NotSent) as error:
                 result = str(error)
             else:
-                result = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
-                if answer.status == 200 and msgspec.json.decode(answer.body, type=_State).is_import_done:
+                result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
+                if response.status == 200 and msgspec.json.decode(response.body, type=_State).is_import_done:
                     return ""
             await asyncio.sleep(LOOK_AGAIN_S)
         return result

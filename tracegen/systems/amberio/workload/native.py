@@ -72,8 +72,8 @@ class Native:
         method, body = ("PUT", write.body) if is_put else ("DELETE", None)
         if write.sha256 is not None:
             headers += (("content-type", content_type("" if self._is_beside_s3 else write.sha256)),)
-        answer = await connection.request(method, _target(write.path), headers, body, deadline_s)
-        result = _written(answer, deleted=not is_put)
+        response = await connection.request(method, _target(write.path), headers, body, deadline_s)
+        result = _written(response, deleted=not is_put)
         if is_put and not result.is_replay:
             self._sizes.learn(result.etag, len(write.body))
             if result.outcome == "ok" and result.etag:
@@ -86,18 +86,18 @@ class Native:
         if read.kind == "list":
             return await self._list(connection, read)
         headers = read_headers(read.condition, read.span)
-        answer = await connection.request("GET", _target(read.path), headers, None, read.deadline_s)
-        found = read_result(answer, read.condition, read.span)
+        response = await connection.request("GET", _target(read.path), headers, None, read.deadline_s)
+        found = read_result(response, read.condition, read.span)
         if found is not None:
-            wrong = other_type(answer, found.sha256) if found.sha256 is not None and not self._is_beside_s3 else ""
-            return unexpected(answer, wrong) if wrong else found
-        match answer.status:
+            wrong = other_type(response, found.sha256) if found.sha256 is not None and not self._is_beside_s3 else ""
+            return unexpected(response, wrong) if wrong else found
+        match response.status:
             case 404:
                 return Result(outcome="ok", status=404, generation=0, deleted=False)
             case 410:
-                return Result(outcome="ok", status=410, generation=generation(answer), deleted=True)
+                return Result(outcome="ok", status=410, generation=generation(response), deleted=True)
             case _:
-                return refused(answer)
+                return refused(response)
 
     async def check_lists(self, connection: Connection, prefix: str, deadline_s: float) -> str:
         return ""
@@ -107,23 +107,23 @@ class Native:
         paths: list[tuple[str, int]] = []
         first = target = f"{BLOBS}?prefix={quote(read.path)}&limit={read.page}&include_deleted=true"
         while True:
-            answer = await connection.request("GET", target, (), None, read.deadline_s)
-            if answer.status != 200:
-                return refused(answer)
+            response = await connection.request("GET", target, (), None, read.deadline_s)
+            if response.status != 200:
+                return refused(response)
             try:
-                listing = msgspec.json.decode(answer.body, type=_Listing)
+                listing = msgspec.json.decode(response.body, type=_Listing)
             except msgspec.MsgspecError as error:
-                return unexpected(answer, str(error))
+                return unexpected(response, str(error))
             for item in listing.items:
                 if paths and item.path.encode() <= paths[-1][0].encode():
-                    return unexpected(answer, f"{item.path} is listed after {paths[-1][0]}")
+                    return unexpected(response, f"{item.path} is listed after {paths[-1][0]}")
                 if wrong := self._sizes.fault(item.path, bare(item.etag), item.size_bytes):
-                    return unexpected(answer, wrong)
+                    return unexpected(response, wrong)
                 paths.append((item.path, item.generation))
             if listing.next_cursor is None:
                 return Result(outcome="ok", status=200, paths=paths)
             if not listing.items:
-                return unexpected(answer, "a page without paths has a next one")
+                return unexpected(response, "a page without paths has a next one")
             target = f"{first}&cursor={quote(listing.next_cursor)}"
 
 

@@ -135,13 +135,13 @@ class Revocations:
         """Returns whether the node has decided."""
         is_late = holder.is_answered
         if holder.revoked_by == "DeleteUserPolicy":
-            answer = await self._call(node, holder.key, "GetUser")
+            response = await self._call(node, holder.key, "GetUser")
         else:  # malformed, which S3 notices after it has admitted the caller, and without reading anything else
-            answer = await self._ask(node, self._rng.choice((holder.key, holder.session)), "/?max-buckets=0", None)
-        if answer is None:
+            response = await self._ask(node, self._rng.choice((holder.key, holder.session)), "/?max-buckets=0", None)
+        if response is None:
             return False
-        is_admitted = answer.status == 200 or b"max-buckets must be" in answer.body
-        is_refused = any(code in answer.body for code in _REFUSALS)
+        is_admitted = response.status == 200 or b"max-buckets must be" in response.body
+        is_refused = any(code in response.body for code in _REFUSALS)
         if is_admitted and is_late:
             self._problems.setdefault(node, f"{node} admitted {holder.name} after {holder.revoked_by} was answered")
         if is_refused and not holder.is_sent:

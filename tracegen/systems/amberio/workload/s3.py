@@ -81,10 +81,10 @@ class S3:
         try:
             while clock() < end_s:
                 with contextlib.suppress(NotSent, Lost):
-                    answer = await self._make(connection, status)
-                    if answer.status == 200:
+                    response = await self._make(connection, status)
+                    if response.status == 200:
                         return
-                    reason = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
+                    reason = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
                 await asyncio.sleep(TRY_AGAIN_S)
         finally:
             connection.close()
@@ -92,12 +92,12 @@ class S3:
 
     async def _make(self, connection: Connection, status: str | None) -> Response:
         target = f"/{self._bucket}"
-        answer = await connection.request("PUT", target, (), b"", BEGIN_S)
-        if self._encryption and answer.status in (200, 409):
+        response = await connection.request("PUT", target, (), b"", BEGIN_S)
+        if self._encryption and response.status in (200, 409):
             document = _BY_DEFAULT.format(self._encryption)
-            answer = await connection.request("PUT", f"{target}?encryption", (), document.encode(), BEGIN_S)
-        if status is None or answer.status not in (200, 409):
-            return answer
+            response = await connection.request("PUT", f"{target}?encryption", (), document.encode(), BEGIN_S)
+        if status is None or response.status not in (200, 409):
+            return response
         document = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
         return await connection.request("PUT", f"{target}?versioning", (), document.encode(), BEGIN_S)
 
@@ -108,18 +108,18 @@ class S3:
         if not write.parts:
             return write
         note = ((NOTE, write.sent_id), ("content-type", content_type(write.sent_id)))
-        answer = await connection.request("POST", f"{_target(write.path)}?uploads", note, b"", deadline_s)
-        upload = _text(answer, "UploadId") if answer.status == 200 else None
+        response = await connection.request("POST", f"{_target(write.path)}?uploads", note, b"", deadline_s)
+        upload = _text(response, "UploadId") if response.status == 200 else None
         if upload is None:
-            return replace(refused(answer), outcome="failed")
+            return replace(refused(response), outcome="failed")
         parts, etags = cut(write.body, write.parts, write.write_id), {}
         for number, piece in parts.sent:
             target = f"{_target(write.path)}?partNumber={number}&uploadId={quote(upload)}"
             copied = _copied(write, piece)
-            answer = await connection.request("PUT", target, copied, b"" if copied else piece, deadline_s)
-            if answer.status != 200:
-                return replace(refused(answer), outcome="failed")
-            etags[number] = (_text(answer, "ETag") if copied else None) or header(answer, b"etag")
+            response = await connection.request("PUT", target, copied, b"" if copied else piece, deadline_s)
+            if response.status != 200:
+                return replace(refused(response), outcome="failed")
+            etags[number] = (_text(response, "ETag") if copied else None) or header(response, b"etag")
         if write.hold_s:
             await asyncio.sleep(write.hold_s)
         return replace(write, upload=upload, part_etags=tuple((number, etags[number]) for number in parts.named))
@@ -136,29 +136,29 @@ class S3:
                 tags = f"<TagSet><Tag><Key>by</Key><Value>{write.write_id[-TAG_CHARACTERS:]}</Value></Tag></TagSet>"
                 document = f"<Tagging>{tags}</Tagging>".encode()
                 target = f"{path}?tagging{_of_version(write.version)}"
-                answer = await connection.request("PUT", target, headers, document, deadline_s)
-                if answer.status == 405 and write.version is not None:
+                response = await connection.request("PUT", target, headers, document, deadline_s)
+                if response.status == 405 and write.version is not None:
                     return Result("failed", 405)  # it is a delete marker
-                return _written(answer, None, deleted=None)
+                return _written(response, None, deleted=None)
             case "copy":
                 assert write.source is not None
                 source = _target(write.source) + _of_version(write.source_version, "?")
                 headers += (("x-amz-copy-source", source), ("x-amz-metadata-directive", "REPLACE"), *about)
-                answer = await connection.request("PUT", path, headers, b"", deadline_s)
-                if answer.status == 400 and write.source_version is not None and b"delete marker" in answer.body:
+                response = await connection.request("PUT", path, headers, b"", deadline_s)
+                if response.status == 400 and write.source_version is not None and b"delete marker" in response.body:
                     return Result("failed", 400)
-                return _written(answer, _text(answer, "ETag"), deleted=False, note=write.sent_id)
+                return _written(response, _text(response, "ETag"), deleted=False, note=write.sent_id)
         if write.parts:
             named = (f"<PartNumber>{number}</PartNumber><ETag>{etag}</ETag>" for number, etag in write.part_etags)
             parts = "".join(f"<Part>{each}</Part>" for each in named)
             document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
             target = f"{path}?uploadId={quote(write.upload)}"
             headers += (("content-type", "application/xml"),)  # the type of the request's document, not of the object
-            answer = await connection.request("POST", target, headers, document, deadline_s)
-            result = _written(answer, _text(answer, "ETag"), deleted=False, note=write.sent_id)
+            response = await connection.request("POST", target, headers, document, deadline_s)
+            result = _written(response, _text(response, "ETag"), deleted=False, note=write.sent_id)
         else:
-            answer = await connection.request("PUT", path, (*headers, *about), body, deadline_s)
-            result = _written(answer, header(answer, b"etag"), deleted=False, note=write.sent_id)
+            response = await connection.request("PUT", path, (*headers, *about), body, deadline_s)
+            result = _written(response, header(response, b"etag"), deleted=False, note=write.sent_id)
         self._sizes.learn(result.etag, len(body))
         return result
 
@@ -171,28 +171,28 @@ class S3:
             return await self._list_versions(connection, read)
         target = _target(read.path) + _of_version(read.version, "?")
         headers = read_headers(read.condition, read.span)
-        answer = await connection.request("GET", target, headers, None, read.deadline_s)
-        found = read_result(answer, read.condition, read.span)
+        response = await connection.request("GET", target, headers, None, read.deadline_s)
+        found = read_result(response, read.condition, read.span)
         if found is not None:
-            if answer.status not in (200, 206):
-                return replace(found, version=_version(answer))
-            if self._encryption and header(answer, b"x-amz-server-side-encryption") != self._encryption:
-                return unexpected(answer, "the object is not encrypted, though its bucket asks for that")
-            note = header(answer, NOTE.encode()) or ""
-            if wrong := other_type(answer, note):
-                return unexpected(answer, wrong)
-            return replace(found, version=_version(answer), note=note)
-        is_marker = header(answer, b"x-amz-delete-marker") == "true"
-        number = generation(answer)
-        match answer.status:
+            if response.status not in (200, 206):
+                return replace(found, version=_version(response))
+            if self._encryption and header(response, b"x-amz-server-side-encryption") != self._encryption:
+                return unexpected(response, "the object is not encrypted, though its bucket asks for that")
+            note = header(response, NOTE.encode()) or ""
+            if wrong := other_type(response, note):
+                return unexpected(response, wrong)
+            return replace(found, version=_version(response), note=note)
+        is_marker = header(response, b"x-amz-delete-marker") == "true"
+        number = generation(response)
+        match response.status:
             case 404 if number is not None:
-                version = _version(answer) if is_marker else None
+                version = _version(response) if is_marker else None
                 return Result("ok", 404, number, deleted=number > 0, version=version)
             case 405 if read.version is not None and is_marker:
-                return Result("ok", 405, number, deleted=True, version=_version(answer))
+                return Result("ok", 405, number, deleted=True, version=_version(response))
             case 404:
-                return unexpected(answer, "no x-amberio-generation")
-        return refused(answer)
+                return unexpected(response, "no x-amberio-generation")
+        return refused(response)
 
     async def _list(self, connection: Connection, read: Read) -> Result:
         """All paths with this prefix that have an object, with their ETags."""
@@ -200,17 +200,17 @@ class S3:
         first = f"/{self._bucket}?list-type=2&max-keys={read.page}&prefix={quote(self._key(read.path))}"
         target = first
         while True:
-            answer = await connection.request("GET", target, (), None, read.deadline_s)
-            page = _document(answer)
+            response = await connection.request("GET", target, (), None, read.deadline_s)
+            page = _document(response)
             if page is None:
-                return refused(answer)
+                return refused(response)
             for entry in page.iter(f"{_NAMESPACE}Contents"):
                 path = f"{self._bucket}/{_of(entry, 'Key')}"
                 if listed and path.encode() <= listed[-1][0].encode():
-                    return unexpected(answer, f"{path} is listed after {listed[-1][0]}")
+                    return unexpected(response, f"{path} is listed after {listed[-1][0]}")
                 etag = bare(_of(entry, "ETag"))
                 if wrong := self._sizes.fault(path, etag, int(_of(entry, "Size"))):
-                    return unexpected(answer, wrong)
+                    return unexpected(response, wrong)
                 listed.append((path, etag or ""))
             if _of(page, "IsTruncated") != "true":
                 return Result(outcome="ok", status=200, listed=listed)
@@ -241,13 +241,13 @@ class S3:
         versions: list[ListedVersion] = []
         first = target = f"/{self._bucket}?versions&max-keys={read.page}&prefix={quote(self._key(read.path))}"
         while True:
-            answer = await connection.request("GET", target, (), None, read.deadline_s)
-            page = _document(answer)
+            response = await connection.request("GET", target, (), None, read.deadline_s)
+            page = _document(response)
             if page is None:
-                return refused(answer)
+                return refused(response)
             found = [_listed(entry, self._bucket) for entry in page if entry.tag in _ENTRIES]
             if wrong := _out_of_order(versions[-1:], found) or self._other_size(page, found):
-                return unexpected(answer, wrong)
+                return unexpected(response, wrong)
             versions += found
             if _of(page, "IsTruncated") != "true":
                 return Result(outcome="ok", status=200, versions=versions)

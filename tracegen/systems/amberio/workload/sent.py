@@ -37,7 +37,7 @@ class SentWrite:
         self, client: str, op: int, write_id: str, invoke_us: int, return_us: int | None, api: Api
     ) -> Operation:
         """The line in the history; `write_id` is the id of the write that had this effect."""
-        write, answer, known = self.write, self.answer, self.known
+        write, response, known = self.write, self.answer, self.known
         named = write.version or write.source_version
         return Operation(
             client=client,
@@ -49,7 +49,7 @@ class SentWrite:
             invoke_us=invoke_us,
             return_us=return_us,
             outcome=self.outcome,
-            status=(answer.status or None) if answer else None,
+            status=(response.status or None) if response else None,
             write_id=write_id,
             condition=write.condition.kind,
             condition_etag=write.condition.etag,

@@ -29,15 +29,15 @@ async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, rng: random.Ra
     there: dict[str, str] = {}
     for number in range(ROUNDS):
         changes = [(kind, _word(kind, number, rng)) for kind in rng.sample(sorted(DOCUMENTS), 2)]
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(
                 ask("PUT", f"{bucket}?{kind}", DOCUMENTS[kind].format(word).encode())
                 for ask, (kind, word) in zip((ask_one, ask_other), changes, strict=True)
             )
         )
-        for (kind, word), answer in zip(changes, answers, strict=True):
-            if answer.status not in ACKNOWLEDGED:
-                return f"the {kind} of {bucket} cannot be changed: {answer.status} {answer.body[:200]!r}"
+        for (kind, word), response in zip(changes, responses, strict=True):
+            if response.status not in ACKNOWLEDGED:
+                return f"the {kind} of {bucket} cannot be changed: {response.status} {response.body[:200]!r}"
             there[kind] = word
         for kind, word in there.items():
             found = await ask_one("GET", f"{bucket}?{kind}", None)

@@ -40,16 +40,16 @@ class SettingsRace:
         numbers = itertools.count(1)
         while await self._goes_on(self._shared.workload.settings_every_s, end_s):
             number, node = next(numbers), self._rng.choice(self._shared.cluster.nodes)
-            answer = await self._ask(node, "PUT", DOCUMENTS["tagging"].format(number).encode())
-            if answer is not None and answer.status in ACKNOWLEDGED:
+            response = await self._ask(node, "PUT", DOCUMENTS["tagging"].format(number).encode())
+            if response is not None and response.status in ACKNOWLEDGED:
                 self._acknowledged.add(number)
                 self._newest = number
 
     async def _read(self, node: str, end_s: float) -> None:
         while await self._goes_on(self._shared.workload.settings_every_s / READS_A_CHANGE, end_s):
             newest = self._newest
-            answer = await self._ask(node, "GET", None)
-            if answer is None or (found := _VALUE.search(answer.body)) is None:
+            response = await self._ask(node, "GET", None)
+            if response is None or (found := _VALUE.search(response.body)) is None:
                 continue
             number = int(found[1])
             if number < newest and number in self._acknowledged:  # any other change may take effect late

@@ -100,22 +100,22 @@ class UploadsModel:
         return await step(upload)
 
     async def _begin(self) -> str:
-        answer = await self._ask("POST", f"{self._target}?uploads", (), b"")
-        found = answer.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
+        response = await self._ask("POST", f"{self._target}?uploads", (), b"")
+        found = response.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
         self._open.append(_Upload(found))
-        return "" if found else f"an upload cannot be begun: {answer.status}"
+        return "" if found else f"an upload cannot be begun: {response.status}"
 
     async def _send_any(self, upload: _Upload) -> str:
         return await self._send(upload, self._rng.choice(NUMBERS), self._rng.choice(BODIES))
 
     async def _send(self, upload: _Upload, number: int, body: bytes) -> str:
         """Upload a part, which may replace an earlier one."""
-        answer = await self._ask("PUT", f"{self._of(upload)}&partNumber={number}", (), body)
-        etag = header(answer, b"etag")
+        response = await self._ask("PUT", f"{self._of(upload)}&partNumber={number}", (), body)
+        etag = header(response, b"etag")
         if number in upload.parts and upload.parts[number][0] != etag:
             upload.replaced.append((number, upload.parts[number][0]))
         upload.parts[number] = etag, body
-        return "" if answer.status == 200 else f"a part of an open upload is refused: {answer.status}"
+        return "" if response.status == 200 else f"a part of an open upload is refused: {response.status}"
 
     async def _complete(self, upload: _Upload) -> str:
         """Complete the upload with all its parts, which must be those that it lists. That must work."""
@@ -133,9 +133,9 @@ class UploadsModel:
         return await self._complete_with(upload)
 
     async def _complete_with(self, upload: _Upload) -> str:
-        answer = await self._completed(upload, upload.named)
-        if answer.status != 200:
-            return f"an upload cannot be completed with its own parts: {answer.status} {answer.body[:200]!r}"
+        response = await self._completed(upload, upload.named)
+        if response.status != 200:
+            return f"an upload cannot be completed with its own parts: {response.status} {response.body[:200]!r}"
         self._open.remove(upload)
         self._content = upload.body
         return await self.check_content()
@@ -145,28 +145,28 @@ class UploadsModel:
         gone = [pair for pair in upload.replaced if upload.parts[pair[0]][0] != pair[1]]
         if not gone:
             return ""
-        answer = await self._completed(upload, [self._rng.choice(gone)])
-        return "" if answer.status == 400 else f"a part that was replaced is taken for another one: {answer.status}"
+        response = await self._completed(upload, [self._rng.choice(gone)])
+        return "" if response.status == 400 else f"a part that was replaced is taken for another one: {response.status}"
 
     async def _complete_if_absent(self, upload: _Upload) -> str:
         """A refused condition must leave the upload as it is."""
         if self._content is None or not upload.parts:
             return ""
-        answer = await self._completed(upload, upload.named, (("if-none-match", "*"),))
-        return "" if answer.status == 412 else f"an upload replaced an object that must not exist: {answer.status}"
+        response = await self._completed(upload, upload.named, (("if-none-match", "*"),))
+        return "" if response.status == 412 else f"an upload replaced an object that must not exist: {response.status}"
 
     async def _abort(self, upload: _Upload) -> str:
-        answer = await self._ask("DELETE", self._of(upload), (), None)
+        response = await self._ask("DELETE", self._of(upload), (), None)
         self._open.remove(upload)
-        return "" if answer.status == 204 else f"an open upload cannot be aborted: {answer.status}"
+        return "" if response.status == 204 else f"an open upload cannot be aborted: {response.status}"
 
     async def _listed_parts(self, upload: _Upload) -> Named:
         """What ListParts returns, in pages of two."""
         listed: list[tuple[int, str]] = []
         marker = "0"
         for _ in NUMBERS:
-            answer = await self._ask("GET", f"{self._of(upload)}&max-parts=2&part-number-marker={marker}", (), None)
-            page = ElementTree.fromstring(answer.body)
+            response = await self._ask("GET", f"{self._of(upload)}&max-parts=2&part-number-marker={marker}", (), None)
+            page = ElementTree.fromstring(response.body)
             parts = page.iterfind("{*}Part")
             listed += [(int(part.findtext("{*}PartNumber", "")), part.findtext("{*}ETag", "")) for part in parts]
             if page.findtext("{*}IsTruncated") != "true":
@@ -187,11 +187,11 @@ class UploadsModel:
         found = "not answered"
         while clock() < end_s:
             with contextlib.suppress(Lost, NotSent):
-                answer = await self._ask("GET", self._target, (), None)
-                if answer.status == status and (status == 404 or answer.body == content):
+                response = await self._ask("GET", self._target, (), None)
+                if response.status == status and (status == 404 or response.body == content):
                     return ""
-                found = f"{answer.status} with {len(answer.body)} bytes"
-                if answer.status < 500:
+                found = f"{response.status} with {len(response.body)} bytes"
+                if response.status < 500:
                     break
             await asyncio.sleep(AGAIN_S)
         return f"the object is {found}, not {status} with {len(content)}"

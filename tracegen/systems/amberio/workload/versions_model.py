@@ -86,10 +86,10 @@ class VersionsModel:
         return await self._add(key, "DELETE", None)
 
     async def _add(self, key: str, method: str, body: bytes | None) -> str:
-        answer = await self._ask(method, f"{self._bucket}/{key}", (), body)
-        made = header(answer, b"x-amz-version-id")
+        response = await self._ask(method, f"{self._bucket}/{key}", (), body)
+        made = header(response, b"x-amz-version-id")
         self._versions.insert(0, _Version(key, made, body))
-        return "" if made and answer.status < 300 else f"a {method} made no version: {answer.status}"
+        return "" if made and response.status < 300 else f"a {method} made no version: {response.status}"
 
     async def _tag(self, key: str) -> str:
         """Tag any version, which changes nothing that the model has."""
@@ -97,20 +97,20 @@ class VersionsModel:
         if not objects:
             return await self._put(key)
         target = f"{self._bucket}/{key}?tagging&versionId={self._rng.choice(objects).id}"
-        answer = await self._ask("PUT", target, (), DOCUMENTS["tagging"].format(len(objects)).encode())
-        return "" if answer.status == 200 else f"a version cannot be tagged: {answer.status}"
+        response = await self._ask("PUT", target, (), DOCUMENTS["tagging"].format(len(objects)).encode())
+        return "" if response.status == 200 else f"a version cannot be tagged: {response.status}"
 
     async def _delete(self, key: str) -> str:
         if not self._of(key):
             return await self._mark(key)
         version = self._rng.choice(self._of(key))
         self._versions.remove(version)
-        answer = await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version.id}", (), None)
-        return "" if answer.status == 204 else f"version {version.id} cannot be deleted: {answer.status}"
+        response = await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version.id}", (), None)
+        return "" if response.status == 204 else f"version {version.id} cannot be deleted: {response.status}"
 
     async def _get(self, key: str) -> str:
-        answer = await self._ask("GET", f"{self._bucket}/{key}", (), None)
-        found = None if answer.status == 404 else answer.body
+        response = await self._ask("GET", f"{self._bucket}/{key}", (), None)
+        found = None if response.status == 404 else response.body
         return "" if found == self._current(key) else f"the current version is {found!r}, not {self._current(key)!r}"
 
     async def _list(
@@ -127,10 +127,10 @@ class VersionsModel:
         for _ in range(len(KEYS) + len(self._versions)):
             given = urlencode({name: value for name, value in (first | following).items() if value})
             query = f"{listing.query}&{given}".removeprefix("&")
-            answer = await self._ask("GET", f"{self._bucket}?{query}", (), None)
-            if answer.status != 200:
-                return f"the list with {query} is answered with {answer.status}"
-            page = ElementTree.fromstring(answer.body)
+            response = await self._ask("GET", f"{self._bucket}?{query}", (), None)
+            if response.status != 200:
+                return f"the list with {query} is answered with {response.status}"
+            page = ElementTree.fromstring(response.body)
             found += _entries_in(page)
             for _, key, version in _entries_in(page) if is_deleting else ():
                 await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version}", (), None)

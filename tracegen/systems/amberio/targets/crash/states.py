@@ -112,19 +112,19 @@ def crashes(operations: Sequence[Operation]) -> Iterator[Crash]:
 def _crashes(operations: Sequence[Operation], *, is_failure_loss: bool) -> Iterator[Crash]:
     durable = Image()
     pending: list[Change] = []
-    answers = -1
+    responses = -1
     for after, operation in enumerate((*operations, Mark(-1))):
         if not isinstance(operation, Sync | Mark):
             pending.append(operation)
             continue
-        if answers >= 0:
+        if responses >= 0:
             for left, changes in _subsets(pending):
-                yield Crash(after, left, answers, durable.copy().apply(changes))
+                yield Crash(after, left, responses, durable.copy().apply(changes))
         if isinstance(operation, Mark):
-            if answers < 0:  # this existed before the workload began
+            if responses < 0:  # this existed before the workload began
                 durable.apply(pending)
                 pending.clear()
-            answers = operation.count
+            responses = operation.count
         else:
             kept = [change for change in pending if _is_kept(change, operation.number)]
             is_file = any(isinstance(change, Write | Truncate) for change in kept)

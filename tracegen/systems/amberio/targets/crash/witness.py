@@ -92,8 +92,8 @@ class Witness:
     def owed(self, answers: int) -> Owed:
         """What must be durable after this many answers."""
         owed = Owed()
-        for answer in self._answers[:answers]:
-            answer(owed)
+        for response in self._answers[:answers]:
+            response(owed)
         return owed
 
     def last_asked(self, path: str) -> Register:

@@ -68,8 +68,8 @@ class Bucket:
         await self._write(400, "PUT", key, body, {**headers, CHECKSUM: checksum_of(b"other")})
         tag = self._rng.choice(("", "first"))
         tagging = {"x-amz-tagging": f"tag={tag}"} if tag else {}
-        answer = await self._write(200, "PUT", key, body, {**headers, **tagging, CHECKSUM: checksum_of(body)})
-        self._add(key, Version(body, headers, tag, etag=etag_of(body), has_checksum=True), answer)
+        response = await self._write(200, "PUT", key, body, {**headers, **tagging, CHECKSUM: checksum_of(body)})
+        self._add(key, Version(body, headers, tag, etag=etag_of(body), has_checksum=True), response)
 
     async def put_natively(self) -> None:
         """The bucket's versioning holds for the native API, too."""
@@ -87,8 +87,8 @@ class Bucket:
                 headers = self._rng.choice(HEADERS)
                 named |= {**headers, "x-amz-metadata-directive": "REPLACE"}
             await self._write(412, "PUT", key, b"", {**named, "x-amz-copy-source-if-match": '"other"'})
-            answer = await self._write(200, "PUT", key, b"", named)
-            self._add(key, Version(version.body, headers, version.tag, etag=texts(answer, "ETag")[0]), answer)
+            response = await self._write(200, "PUT", key, b"", named)
+            self._add(key, Version(version.body, headers, version.tag, etag=texts(response, "ETag")[0]), response)
 
     async def tag(self) -> None:
         """Tag any version, or remove its tags."""
@@ -117,10 +117,10 @@ class Bucket:
         key, other = self._rng.sample(KEYS, 2)
         named = [xml(Key=key), *(xml(Key=other, VersionId=each.id) for each in self.versions[other][:2])]
         body = xml(Delete="".join(xml(Object=each) for each in named)).encode()
-        answer = await self._write(200, "POST", "?delete", body, {CHECKSUM: checksum_of(body)})
+        response = await self._write(200, "POST", "?delete", body, {CHECKSUM: checksum_of(body)})
         expect(
             "the deleted objects, and the errors",
-            (len(texts(answer, "Deleted")), texts(answer, "Code")),
+            (len(texts(response, "Deleted")), texts(response, "Code")),
             (len(named), []),
         )
         del self.versions[other][:2]
@@ -147,8 +147,8 @@ class Bucket:
         )
         for source, version in self._some_version():
             if version.body:
-                answer = await self._write(200, "PUT", f"{upload.target}&partNumber=2", b"", _copied(source, version))
-                upload.parts[2] = texts(answer, "ETag")[0], version.body
+                response = await self._write(200, "PUT", f"{upload.target}&partNumber=2", b"", _copied(source, version))
+                upload.parts[2] = texts(response, "ETag")[0], version.body
 
     async def complete_upload(self) -> None:
         """Complete the oldest one, whatever has happened since it began."""
@@ -163,10 +163,10 @@ class Bucket:
             document = xml(CompleteMultipartUpload=named).encode()
             if upload.key in self.current():
                 await self._write(412, "POST", upload.target, document, {"if-none-match": "*"})
-            answer, again = [await self._write(200, "POST", upload.target, document) for _ in range(2)]
-            expect("the answer to a second completion", again.body, answer.body)
+            response, again = [await self._write(200, "POST", upload.target, document) for _ in range(2)]
+            expect("the answer to a second completion", again.body, response.body)
             version = Version(b"".join(bodies), upload.headers, etag=etag_of(b"", bodies), parts=bodies)
-            self._add(upload.key, version, answer)
+            self._add(upload.key, version, response)
 
     async def abort_upload(self) -> None:
         """List them one at a time, and abort the first before the second page. It takes no more parts."""
@@ -221,8 +221,8 @@ class Bucket:
     async def _list(self, node: str) -> None:
         objects = [(key, str(len(each.body or b""))) for key, each in self.current().items()]
         versions = [each.id for own in self.versions.values() for each in reversed(own)]
-        answer = await self._site.must(200, "GET", f"/{NAME}?list-type=2", at=node)
-        expect("the objects", list(zip(texts(answer, "Key"), texts(answer, "Size"), strict=True)), objects)
+        response = await self._site.must(200, "GET", f"/{NAME}?list-type=2", at=node)
+        expect("the objects", list(zip(texts(response, "Key"), texts(response, "Size"), strict=True)), objects)
         markers = {"key_marker": "NextKeyMarker", "version_id_marker": "NextVersionIdMarker"}
         pages = self._pages("?versions&max-keys=3", node, **markers)
         expect("the versions", [each async for page in pages for each in texts(page, "VersionId")], versions)
@@ -240,16 +240,16 @@ class Bucket:
         self, status: int, method: str, target: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> Response:
         named = {**(headers or {}), "amz-sdk-invocation-id": f"w{next(self._numbers)}"}
-        answer = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
+        response = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
         if "upload" not in target and self._rng.random() < RETRIED_SHARE:
             again = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
-            expect(f"the version after a retry of {method} {target}", header(again, VERSION), header(answer, VERSION))
-        return answer
+            expect(f"the version after a retry of {method} {target}", header(again, VERSION), header(response, VERSION))
+        return response
 
     async def _deleted(self, key: str) -> None:
-        answer = await self._site.must(404, "HEAD", f"/{NAME}/{key}")
+        response = await self._site.must(404, "HEAD", f"/{NAME}/{key}")
         if self._versioning:
-            self._add(key, Version(None), answer)
+            self._add(key, Version(None), response)
         else:
             self.versions[key] = []
 

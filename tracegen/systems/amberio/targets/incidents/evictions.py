@@ -57,8 +57,8 @@ async def reader_hangs_up(site: Site) -> None:
     await site.put("a")
     await until("it is evicted", lambda: not site.holders("a"))
     site.archive.way("n1").faults.slow_s = 0.3
-    _, answer = await asyncio.gather(site.at("n1", give_up()), site.ask("GET", "a"))
-    expect("the other reader's body", answer.body, site.bodies["a"])
+    _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("GET", "a"))
+    expect("the other reader's body", response.body, site.bodies["a"])
 
 
 async def import_has_rotted(site: Site) -> None:

@@ -145,9 +145,9 @@ async def body_is_altered_on_its_way(site: Site) -> None:
     await site.put("a")
     site.lose_body("a", "n1")
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 1
-    answer = await site.ask("GET", "a", at="n1")
+    response = await site.ask("GET", "a", at="n1")
     expect("the answers left to alter", min(ways[node, "n1"].bodies_to_alter for node in ("n2", "n3")), 0)
-    expect("whether other bytes are served", answer.status == 200 and answer.body != site.bodies["a"], False)
+    expect("whether other bytes are served", response.status == 200 and response.body != site.bodies["a"], False)
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 0
     await site.put("a")
 

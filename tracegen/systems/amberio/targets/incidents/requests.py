@@ -140,8 +140,8 @@ async def expiry_is_announced(site: Site) -> None:
     await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
     site.bodies["bucket/a"] = b"a"
     written, read = await site.must(200, "PUT", "/bucket/a", b"a"), await site.must(200, "GET", "/bucket/a")
-    for answer in (written, read):
-        expires = parsedate_to_datetime(header(answer, b"x-amz-expiration").split('"')[1])
+    for response in (written, read):
+        expires = parsedate_to_datetime(header(response, b"x-amz-expiration").split('"')[1])
         disk_generation = expires - parsedate_to_datetime(header(read, b"last-modified"))
         expect("the days until it expires, and the hour", (disk_generation.days, expires.hour), (3, 0))
 

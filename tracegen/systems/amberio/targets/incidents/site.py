@@ -94,13 +94,15 @@ class Site:
         """Like `ask`. The answer must have such a status, if need be after some that say to try again."""
         wanted = status if isinstance(status, tuple) else (status,)
         for _ in range(int(A_WHILE_S / LOOK_S)):
-            answer = await self.ask(method, target, body, **headers)
-            if answer.status in wanted:
-                return answer
-            if answer.status not in (503, BROKEN.status):
+            response = await self.ask(method, target, body, **headers)
+            if response.status in wanted:
+                return response
+            if response.status not in (503, BROKEN.status):
                 break
             await asyncio.sleep(LOOK_S)
-        raise Broken(f"{method} {target:.100} is answered with {answer.status} {answer.body[:300]!r}, and not {status}")
+        raise Broken(
+            f"{method} {target:.100} is answered with {response.status} {response.body[:300]!r}, and not {status}"
+        )
 
     async def create(self, bucket: str, **settings: str) -> None:
         """Create a bucket, and put each of these documents at the subresource of its name."""

@@ -112,27 +112,27 @@ class Reading:
 
     async def _natively(self, whole: Response) -> None:
         target, first = f"{self._path}?version={self._version.id}", len(self._body) // 2
-        answer = await self._site.must(200, "GET", target)
+        response = await self._site.must(200, "GET", target)
         self._expect(
-            "native etag and body", (answer.headers[b"etag"], answer.body), (whole.headers[b"etag"], self._body)
+            "native etag and body", (response.headers[b"etag"], response.body), (whole.headers[b"etag"], self._body)
         )
         if self._body:
-            answer = await self._site.must(206, "GET", target, range=f"bytes={first}-")
-            self._expect("second half", answer.body, self._body[first:])
+            response = await self._site.must(206, "GET", target, range=f"bytes={first}-")
+            self._expect("second half", response.body, self._body[first:])
 
     async def _by_parts(self, whole: Response) -> None:
-        answer = await self._get(200, None, "&attributes", x_amz_object_attributes="ObjectSize,ETag")
-        found = texts(answer, "ObjectSize") + texts(answer, "ETag")
+        response = await self._get(200, None, "&attributes", x_amz_object_attributes="ObjectSize,ETag")
+        found = texts(response, "ObjectSize") + texts(response, "ETag")
         self._expect("attributes", found, [str(len(self._body)), header(whole, b"etag").strip('"')])
         for number, part in enumerate(self._version.parts, start=1):
             await self._get(206, part, f"&partNumber={number}")
 
     async def _get(self, status: int, body: bytes | None, query: str = "", **headers: str) -> Response:
         target = f"/{self._path}?versionId={self._version.id}{query}"
-        answer = await self._site.must(status, "GET", target, at=self._node, **headers)
+        response = await self._site.must(status, "GET", target, at=self._node, **headers)
         if body is not None:
-            self._expect(f"bytes with {query or headers}", answer.body, body)
-        return answer
+            self._expect(f"bytes with {query or headers}", response.body, body)
+        return response
 
     def _expect(self, what: str, found: object, promised: object) -> None:
         expect(f"the {what} of version {self._version.id} of {self._path}", found, promised)

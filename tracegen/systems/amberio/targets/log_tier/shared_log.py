@@ -73,9 +73,9 @@ class SharedLog:
         if is_lost:
             await asyncio.sleep(rng.random())
             raise OutcomeUnknown("the log did not answer")
-        answer = await asyncio.shield(arrived)
+        response = await asyncio.shield(arrived)
         await asyncio.sleep(0.05 * rng.random() ** 4)
-        return answer
+        return response
 
 
 class Link:

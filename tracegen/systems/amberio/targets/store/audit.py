@@ -55,9 +55,9 @@ async def audit_beside_rot(process: Process, rng: random.Random) -> None:
     model, is_only_copy = process.model, process.each[process.serving[0]].is_only_copy
     queries = _queries(process, model.rows, rng)
     fresh = await queries.fresh_deletions()
-    for answers in (queries.scans(fresh, model.corrupt if is_only_copy else ()), queries.lookups()):
+    for responses in (queries.scans(fresh, model.corrupt if is_only_copy else ()), queries.lookups()):
         try:
-            async for query, found, owed in answers:
+            async for query, found, owed in responses:
                 model.expect_equal(f"{query}, beside corrupt rows", found, owed)
         except NotReady as error:
             process.explain(error)
