@@ -18,7 +18,7 @@ from impl.access.policy import AccessRequest
 from impl.access.policy_conditions import Connection, RequestProperties, context
 from impl.access.tests import policies
 from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, at_once, joined, presign, sign_in_header, verifier
-from impl.api import conditions
+from impl.api.http import conditions
 from impl.api.iam import operations as iam
 from impl.api.iam.call import Call
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, trusting

@@ -11,13 +11,13 @@ import tracegen.cli.exit_codes
 from impl import cli, errors
 from impl.access import errors as access_errors
 from impl.access.iam import errors as iam_errors
-from impl.api.iceberg import errors as iceberg_errors
 from impl.api.s3.wire import auth_errors
 from impl.api.s3.wire import errors as s3_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
 from impl.server.program import PROGRAM
+from impl.services.catalog import errors as iceberg_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
 """Errors that end a command, and that no client gets."""

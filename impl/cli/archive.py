@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from impl.api import archive, native
+from impl.api.native import api, archive
 from impl.cli.declaring import command, group
 from impl.cli.nodes import reports
 from impl.cli.output import size, table, warn
@@ -52,7 +52,7 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     paths: Iterable[str] = (named,)
     if named.endswith("/"):
         _require_complete_lists(session)
-        pages = session.pages(f"{native.PREFIX}/blobs", prefix=named, exact="true")
+        pages = session.pages(f"{api.PREFIX}/blobs", prefix=named, exact="true")
         paths = (item["path"] for page in pages for item in page["items"])
     done = failed = 0
     may_be_evicted = False

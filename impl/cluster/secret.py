@@ -1,7 +1,7 @@
 """Proofs of knowing the cluster's secret: an HMAC over the method, target, a challenge and the digest of the body.
 
 They authenticate, and do not encrypt: use TLS on a shared network. The challenge comes from the node that receives the
-request, and is valid for one request (impl/api/nodes_only.py).
+request, and is valid for one request (impl/api/internal/authentication.py).
 """
 
 import hashlib

@@ -176,7 +176,7 @@ class Node:
         return False
 
     def stores(self) -> Sequence["Node"]:
-        """A view of this node for each place that holds heads, whatever `log.buckets` says (impl/api/stores.py)."""
+        """A view of this node for each place that holds heads, whatever `log.buckets` says (services/stores.py)."""
         return (self,)
 
     @property

@@ -5,7 +5,6 @@ import contextlib
 import sys
 from collections.abc import Awaitable, Callable
 
-from impl.api.block.service import VolumeService
 from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
 from impl.config.file import WILDCARDS
 from impl.config.settings import Address, Settings
@@ -15,6 +14,7 @@ from impl.errors import ConfigError
 from impl.node.interface import ObjectNode
 from impl.request_scope import DocumentBudget
 from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.service import VolumeService
 
 
 class BlockServer:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.api.membership import DRAIN, DrainRequest, DrainResponse
+from impl.api.internal.membership import DRAIN, DrainRequest, DrainResponse
 from impl.cluster.secret import Secret
 from impl.config.file import load
 from impl.config.tls import peer_context

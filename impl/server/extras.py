@@ -17,7 +17,7 @@ from impl.environment import RealClock
 
 if TYPE_CHECKING:
     from impl.api.grpc.server import GrpcServer
-    from impl.api.spans import Spans
+    from impl.api.monitoring.spans import Spans
 
 
 class Extras:
@@ -34,7 +34,7 @@ class Extras:
         if not self._settings.opentelemetry.endpoint:
             return routes
         with importing("opentelemetry"):
-            from impl.api.spans import Spans
+            from impl.api.monitoring.spans import Spans
         self._spans = Spans(self._settings.opentelemetry, node_id, cluster_id)
         return self._spans.around(routes)
 

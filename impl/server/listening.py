@@ -6,10 +6,10 @@ from impl.api.http.listener import Listener, listen
 from impl.api.http.proxies import TrustedProxies
 from impl.api.http.routes import HotRoutes, none_hot
 from impl.api.http.tornado_seam import TornadoSeam
-from impl.api.internal import InternalApi
-from impl.api.membership import MembershipApi
-from impl.api.metrics import HttpMetrics
-from impl.api.nodes_only import NodesOnly
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.membership import MembershipApi
+from impl.api.internal.replica import InternalApi
+from impl.api.monitoring.metrics import HttpMetrics
 from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings

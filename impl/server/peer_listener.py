@@ -8,15 +8,15 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from impl.api.health import LIVE, READY
 from impl.api.http.edge import Edge, Observer, Upgrade
 from impl.api.http.exchange import Operation, Request
 from impl.api.http.listener import Listener, listen
 from impl.api.http.routes import Route
 from impl.api.http.tornado_seam import TornadoSeam
-from impl.api.internal import PREFIX
-from impl.api.metrics import METRICS
-from impl.api.native import HEALTH
+from impl.api.internal.replica import PREFIX
+from impl.api.monitoring.health import LIVE, READY
+from impl.api.monitoring.metrics import METRICS
+from impl.api.native.api import HEALTH
 from impl.cluster.handshake import TARGET
 from impl.config.settings import NodeSettings, Settings
 from impl.config.tls import peer_context

@@ -4,14 +4,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from impl.access.settings import HEALTH
-from impl.api.health import HealthApi
 from impl.api.http.edge import Edge
 from impl.api.http.listener import listen
 from impl.api.http.tornado_seam import TornadoSeam
-from impl.api.membership import MembershipApi
-from impl.api.metrics import HttpMetrics
-from impl.api.nodes_only import NodesOnly
-from impl.api.uninitialised import nothing_but
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.membership import MembershipApi
+from impl.api.internal.uninitialised import nothing_but
+from impl.api.monitoring.health import HealthApi
+from impl.api.monitoring.metrics import HttpMetrics
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings, Settings
 from impl.environment import RealClock, RealRandom

@@ -16,17 +16,15 @@ from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.log import LogAdmin
 from impl.api.admin.volumes import VolumesAdmin
-from impl.api.archive import ArchiveApi
-from impl.api.guard import Guard
-from impl.api.health import HealthApi, checks_of
 from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
-from impl.api.metrics import ProcessMetrics, metrics_route
-from impl.api.native import NativeApi
-from impl.api.ownership import OwnershipApi
-from impl.api.quotas import Quotas
+from impl.api.monitoring.health import HealthApi, checks_of
+from impl.api.monitoring.metrics import ProcessMetrics, metrics_route
+from impl.api.native.api import NativeApi
+from impl.api.native.archive import ArchiveApi
+from impl.api.native.guard import Guard
+from impl.api.native.ownership import OwnershipApi
 from impl.api.s3.api import S3Api
-from impl.api.writers import Writers
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
 from impl.environment import RealClock, RealRandom
@@ -47,6 +45,8 @@ from impl.server.upload_metrics import UploadMetrics
 from impl.services.catalog.files import Objects
 from impl.services.encryption.rotation import Rotation
 from impl.services.encryption.service import Encryption
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.writers import Writers
 from impl.workers.pool import WorkerPool
 
 

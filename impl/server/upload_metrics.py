@@ -12,12 +12,12 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.api.s3.object.multipart import UploadMeter
-from impl.api.walking import is_ours
 from impl.background import BackgroundTask
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
 from impl.node.startup.running import Running
+from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0
 RESTS_PER_COUNT: Final = 100

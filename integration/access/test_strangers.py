@@ -18,11 +18,11 @@ from impl.access.credentials import KeyRing
 from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.admin.api import SECTIONS, admin_routes
 from impl.api.admin.relay import Relay
-from impl.api.guard import Guard
-from impl.api.internal import InternalApi
-from impl.api.membership import MembershipApi
-from impl.api.native import NativeApi
-from impl.api.nodes_only import NodesOnly
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.membership import MembershipApi
+from impl.api.internal.replica import InternalApi
+from impl.api.native.api import NativeApi
+from impl.api.native.guard import Guard
 from impl.api.s3.api import PATTERN, S3Api
 from impl.api.s3.operations import ROWS
 from impl.cluster.secret import Secret

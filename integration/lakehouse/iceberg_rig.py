@@ -9,19 +9,19 @@ from typing import Any, NamedTuple
 from impl.access.auth import Verifier
 from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
-from impl.api.bucket_registers import write_bucket
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
 from impl.api.iceberg.api import IcebergApi
-from impl.api.quotas import Quotas
-from impl.api.s3.bucket.bucket_guard import BucketGuard
-from impl.api.writers import Writers
 from impl.environment import RealRandom
 from impl.protocol.change import NO_CONDITION
 from impl.request_scope import DocumentBudget
+from impl.services.buckets.guard import BucketGuard
+from impl.services.buckets.registers import write_bucket
 from impl.services.catalog.files import Objects
 from impl.services.catalog.warehouse import Catalog
 from impl.services.encryption.service import Encryption
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.writers import Writers
 from impl.workers.pool import WorkerPool
 from tracegen.systems.amberio.drills import appends
 

@@ -6,9 +6,8 @@ from typing import Any
 from unittest.mock import patch
 
 from impl import metrics
-from impl.api.iceberg import maintenance
 from impl.errors import NoQuorum, OutcomeUnknown
-from impl.services.catalog import store
+from impl.services.catalog import maintenance, store
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats.properties import expired_snapshots
 from impl.tests.moved import assert_moved

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from impl.api.iceberg import maintenance
+from impl.services.catalog import maintenance
 from integration.lakehouse.iceberg_rig import DOCUMENTS, TABLES, Lake, T, named, new, setting, story
 
 VIEWS = "namespaces/db/views"

@@ -110,7 +110,7 @@ def test_only_background_tasks_which_survive_errors_run_for_ever() -> None:
 
 def test_access_control_knows_no_api_and_the_apis_do_not_know_each_other() -> None:
     assert offenders(sources("impl/access"), ("impl.api", "impl.node")) == []
-    assert offenders([ROOT / "impl/api/native.py", ROOT / "impl/api/archive.py"], ("impl.api.s3",)) == []
+    assert offenders([ROOT / "impl/api/native/api.py", ROOT / "impl/api/native/archive.py"], ("impl.api.s3",)) == []
 
 
 def test_grpc_reaches_objects_only_through_the_route_of_s3() -> None:

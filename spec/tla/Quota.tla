@@ -1,6 +1,6 @@
 ------------------------------- MODULE Quota -------------------------------
 (***************************************************************************)
-(* A bucket's quota, as one node enforces it (impl/api/quotas.py). There   *)
+(* A bucket's quota, as one node enforces it (impl/services/objects/quotas.py). There   *)
 (* is no shared counter. The node measures the bucket by listing it, and   *)
 (* adds the writes that it has admitted since. The difficulty is "since":  *)
 (* a list takes time, and may or may not see a write that runs beside it.  *)

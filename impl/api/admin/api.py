@@ -1,4 +1,4 @@
-"""The sections of the admin API, and their routes. `impl/api/guard.py` checks the permission of each request."""
+"""The sections of the admin API, and their routes. `impl/api/native/guard.py` checks the permission of each request."""
 
 import re
 from collections.abc import Sequence
@@ -23,9 +23,9 @@ from impl.api.admin.relay import Relay
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
 from impl.api.admin.volumes import VolumesAdmin
-from impl.api.guard import ADMIN
 from impl.api.http.exchange import Operation
 from impl.api.http.routes import Route
+from impl.api.native.guard import ADMIN
 
 
 class DescriptionAdmin:

@@ -7,13 +7,13 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.access.bucket import START, Bucket, Quota, Versioning
-from impl.api import arguments
 from impl.api.admin.endpoints import endpoint
-from impl.api.bucket_registers import change_bucket, read_bucket
-from impl.api.quotas import Quotas, Usage
+from impl.api.http import arguments
 from impl.environment import Random
 from impl.errors import NeverWritten
 from impl.node.interface import ObjectNode
+from impl.services.buckets.registers import change_bucket, read_bucket
+from impl.services.objects.quotas import Quotas, Usage
 
 PAGE: Final = 100
 

@@ -18,11 +18,8 @@ from impl.access.errors import AccessDenied
 from impl.access.iam import store as accounts
 from impl.api.admin import limits
 from impl.api.admin.endpoints import endpoint
-from impl.api.bucket_registers import TRIES_MAX, write_bucket
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
-from impl.api.stores import is_hidden, require_all_logs, walk_stores
-from impl.api.walking import walk
 from impl.environment import Random
 from impl.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
 from impl.keys.cluster_keys import ClusterKeys
@@ -30,6 +27,9 @@ from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.services.buckets.registers import TRIES_MAX, write_bucket
+from impl.services.registers import walk
+from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
 Result = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]

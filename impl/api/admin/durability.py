@@ -10,7 +10,6 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.api.stores import require_all_logs
 from impl.errors import AmberioError, KeyUnavailable, NeverWritten
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
@@ -21,6 +20,7 @@ from impl.node.membership.moves import Moves
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.sealed import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
+from impl.services.stores import require_all_logs
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService

@@ -19,7 +19,7 @@ from urllib.parse import unquote
 
 import msgspec
 
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, Right, json_response, read_body
 from impl.errors import InvalidArgument
 from impl.request_scope import reserve_decoded

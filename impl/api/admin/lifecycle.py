@@ -9,8 +9,8 @@ from impl.access.bucket import Bucket
 from impl.api.admin.endpoints import endpoint
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire.errors import NoSuchLifecycleConfiguration
-from impl.api.versions import spelled
 from impl.services.jobs.lifecycle import Lifecycle
+from impl.services.objects.versions import spelled
 from impl.services.rules.lifecycle import Action, LifecycleConfiguration
 
 UPLOADS_MAX: Final = 10_000

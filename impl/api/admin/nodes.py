@@ -10,7 +10,7 @@ from impl import metrics
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
 from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport
-from impl.api.membership import Drainable
+from impl.api.internal.membership import Drainable
 from impl.config.settings import Settings
 from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument

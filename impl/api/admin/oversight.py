@@ -9,9 +9,9 @@ from impl.access.credentials import Identity
 from impl.api.admin.audit import AuditAdmin, kind_of_write
 from impl.api.admin.limits import LimitsAdmin, subjects_of
 from impl.api.console.sandbox import sandboxed
-from impl.api.guard import ADMIN
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import Route
+from impl.api.native.guard import ADMIN
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 _REFUSED: Final = (401, 403)

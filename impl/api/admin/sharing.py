@@ -9,12 +9,21 @@ from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.api.iceberg.errors import AlreadyExists
 from impl.api.iceberg.operations.call import origin_of
-from impl.api.sharing.registry import NAME_CHARS_MAX, Recipient, Registry, Share, SharedTable, Token, digest_of, source
 from impl.errors import InvalidArgument, NeverWritten
 from impl.services.catalog.entries import checked, dotted
+from impl.services.catalog.errors import AlreadyExists
 from impl.services.catalog.files import SCHEME
+from impl.services.sharing.registry import (
+    NAME_CHARS_MAX,
+    Recipient,
+    Registry,
+    Share,
+    SharedTable,
+    Token,
+    digest_of,
+    source,
+)
 
 SHARES: Final = "/delta-sharing/shares"
 RECIPIENTS: Final = "/delta-sharing/recipients"

@@ -6,7 +6,6 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
-from impl.api.block.service import VolumeService
 from impl.services.volumes import deltas
 from impl.services.volumes.catalog import Qos, Snapshot, Volume
 from impl.services.volumes.collector import Collected
@@ -15,6 +14,7 @@ from impl.services.volumes.log.journal import Journal
 from impl.services.volumes.log.objects import EMPTY, Objects
 from impl.services.volumes.log.store import each
 from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.service import VolumeService
 
 _SNAPSHOT: Final = "/volumes/{volume}/snapshots/{snapshot}"
 Host = Annotated[str, msgspec.Meta(pattern="^(anonymous$|(tls|chap|nvme):.)", max_length=256)]

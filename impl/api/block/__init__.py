@@ -1,4 +1,5 @@
 """The protocols by which machines use volumes (impl/services/volumes): NBD, iSCSI and NVMe over TCP.
 
-`service.py` puts volumes on a node, and `serving.py` has what the protocols share. They do not know each other.
+`impl/services/volumes/service.py` puts volumes on a node, and `serving.py` has what the protocols share. They do not
+know each other.
 """

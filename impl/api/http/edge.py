@@ -35,7 +35,7 @@ class Clock(Protocol):
 
 
 class Observer(Protocol):
-    """Notified of every answered request: `impl/api/metrics.py` counts them and logs a sample."""
+    """Notified of every answered request: `impl/api/monitoring/metrics.py` counts them and logs a sample."""
 
     def answered(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None: ...
 

@@ -36,7 +36,7 @@ log = structlog.get_logger(__name__)
 
 
 class Span(Protocol):
-    """The OpenTelemetry span of a request (`impl/api/spans.py`). `ids` are the fields that name it in the log."""
+    """The OpenTelemetry span of a request (`api/monitoring/spans.py`). `ids` are the fields that name it in the log."""
 
     ids: dict[str, str]
 
@@ -184,7 +184,7 @@ def for_root(request: Request) -> Right | None:
 class Operation(msgspec.Struct, frozen=True):
     """An operation of an API: its name in metrics and logs, the function that decides the answer, and who may ask.
 
-    `right` counts only for operations behind `impl/api/guard.py`.
+    `right` counts only for operations behind `impl/api/native/guard.py`.
     """
 
     name: str

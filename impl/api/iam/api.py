@@ -21,11 +21,11 @@ from impl.api.iam import entities, sts, tenants
 from impl.api.iam.call import Call
 from impl.api.iam.operations import ROWS, check_not_narrowed, perform
 from impl.api.iam.wire import Parameters, Result, as_json, as_xml
-from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import error_responses
 from impl.errors import AmberioError, Overloaded
 from impl.node.interface import ObjectNode
 from impl.request_scope import parsed
+from impl.services.path_queues import PathQueues
 
 BODY_BYTES_MAX: Final = 256 * 1024
 TRIES_MAX: Final = 64

@@ -15,10 +15,10 @@ from impl.access.policy import Policy, or_deny_all, parse, parse_trust
 from impl.api.iam import keys
 from impl.api.iam.call import PAGE_MAX, Call
 from impl.api.iam.wire import Result, date
-from impl.api.stores import is_hidden, require_all_logs, walk_stores
 from impl.errors import Conflict
 from impl.model import Head
 from impl.node.interface import ObjectNode
+from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 
 class Tenants:

@@ -7,16 +7,16 @@ from urllib.parse import unquote
 
 from impl.access.auth import Verifier
 from impl.access.authorizer import check_owner
-from impl.api import arguments
-from impl.api.guard import owners_expected
+from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
-from impl.api.iceberg.errors import NoSuchFile, error_response
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
 from impl.api.iceberg.operations.call import Call, Row, matched
-from impl.api.input_policy import OWNER_EXPECTED
+from impl.api.native.guard import owners_expected
+from impl.api.native.input_policy import OWNER_EXPECTED
 from impl.errors import AmberioError, NoSuchRoute
 from impl.request_scope import reserve_decoded
+from impl.services.catalog.errors import NoSuchFile, error_response
 from impl.services.catalog.files import SCHEME
 from impl.services.catalog.policies import S3_ACTION
 from impl.services.catalog.store import KEY_LIFETIME_MS

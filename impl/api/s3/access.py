@@ -17,13 +17,13 @@ from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, object_path
-from impl.api.s3.object.upload_registers import UploadRegisters
 from impl.api.s3.wire import acls, control, metadata, xml_requests
 from impl.api.s3.wire.errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
 from impl.model import Head
 from impl.node.interface import Listing, ObjectNode
+from impl.services.objects.uploads import UploadRegisters
 
 Place = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""

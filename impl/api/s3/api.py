@@ -13,12 +13,10 @@ from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Response, error_response
+from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
-from impl.api.late_documents import check_again_at_end
-from impl.api.quotas import Quotas
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
-from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
@@ -35,12 +33,12 @@ from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_responses import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
-from impl.api.writers import Writers
 from impl.config.settings import S3Settings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.node.interface import ObjectNode
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.buckets.guard import BucketGuard
 from impl.services.encryption.service import Encryption
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.delivery import DeliveryClient
@@ -49,6 +47,8 @@ from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.jobs.log_records import Served
 from impl.services.jobs.replicator import Replicator
 from impl.services.jobs.running import Jobs
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.writers import Writers
 from impl.services.rules.replication import STAMP_HEADER
 from impl.workers.pool import Workers
 

@@ -27,9 +27,9 @@ from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.object.posts import Posts
 from impl.api.s3.object.restores import Restores
+from impl.api.s3.object.select import Queries
 from impl.environment import Clock
 from impl.node.interface import ObjectNode
-from impl.services.select.queries import Queries
 from impl.workers.pool import Workers
 
 Handle = Callable[[Call], Awaitable[Response]]

@@ -10,9 +10,9 @@ from impl.access.bucket import Bucket
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import http_time
 from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
-from impl.api.versions import NULL, no_room, spelled
 from impl.model import NULL_VERSION, Head
 from impl.node.interface import Made, Written
+from impl.services.objects.versions import NULL, no_room, spelled
 
 _DIGITS_MAX: Final = 18
 ID: Final = "x-amz-version-id"

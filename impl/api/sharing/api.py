@@ -14,17 +14,17 @@ import msgspec
 from impl.access.credentials import Identity
 from impl.access.errors import AccessDenied
 from impl.access.principal import Principal
-from impl.api import arguments
-from impl.api.conditions import byte_range
+from impl.api.http import arguments
+from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
-from impl.api.iceberg.errors import CatalogError, Forbidden
 from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
 from impl.api.sharing.job import Job, SharedFiles
 from impl.api.sharing.queries import CAPABILITIES, Query, Question
-from impl.api.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
+from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.tables import Json, refusing
+from impl.services.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 
 URL_LIFETIME_MS: Final = 3_600_000
 BODY_BYTES_MAX: Final = 64 * 1024

@@ -4,14 +4,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from impl.api.http.exchange import Response
-from impl.api.sharing.delta_log import DeltaLog
-from impl.api.sharing.history import History
-from impl.api.sharing.iceberg_log import IcebergLog
 from impl.api.sharing.queries import Query, Question
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.jobs import open_table
 from impl.services.catalog.job_files import JobFiles
+from impl.services.sharing.delta_log import DeltaLog
+from impl.services.sharing.history import History
+from impl.services.sharing.iceberg_log import IcebergLog
 from impl.workers.child import blocking
 
 

@@ -9,11 +9,11 @@ from typing import Annotated, Final
 import msgspec
 
 from impl.api.http.exchange import Response
-from impl.api.iceberg.errors import CatalogError
-from impl.api.sharing import hints
-from impl.api.sharing.history import FileAction, History
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats.scans import FILES_MAX
 from impl.services.catalog.formats.tables import Json, decode
+from impl.services.sharing import hints
+from impl.services.sharing.history import FileAction, History
 
 CAPABILITIES: Final = "delta-sharing-capabilities"
 VERSIONS_MAX: Final = 1000

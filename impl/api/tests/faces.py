@@ -8,11 +8,11 @@ import msgspec
 from impl.access.auth import Verifier
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
 from impl.access.settings import MonitoringSettings, NativeSettings
-from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.http.routes import HotRoutes
-from impl.api.native import NativeApi
+from impl.api.native.api import NativeApi
+from impl.api.native.guard import Guard
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.config.settings import S3Settings

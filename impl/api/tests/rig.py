@@ -16,8 +16,8 @@ from impl.api.http.limits import HttpLimits
 from impl.api.http.listener import Listener, listen
 from impl.api.http.routes import HotRoutes, Route, none_hot
 from impl.api.http.tornado_seam import TornadoSeam
-from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
-from impl.api.native import HEALTH, NativeApi
+from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, metrics_route
+from impl.api.native.api import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
 from impl.environment import RealClock
 from impl.request_scope import DocumentBudget

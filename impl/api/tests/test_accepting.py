@@ -14,7 +14,7 @@ from structlog.testing import CapturingLogger
 
 from impl.api.http import accepting
 from impl.api.http.limits import HttpLimits
-from impl.api.native import HEALTH
+from impl.api.native.api import HEALTH
 from impl.api.tests.rig import Client, Rig, request_bytes, serving
 from impl.tests.waiting import until
 

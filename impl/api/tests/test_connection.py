@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.api.http.connection import PIPELINE_MAX
-from impl.api.rights import BLOBS
+from impl.api.native.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
 from impl.errors import Unauthorised
 from impl.model import INLINE_BODY_BYTES_MAX

@@ -15,12 +15,12 @@ from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
 from impl.access.settings import MonitoringSettings, NativeSettings
-from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
-from impl.api.metrics import metrics_route
-from impl.api.native import PREFIX, NativeApi
-from impl.api.rights import BLOBS
+from impl.api.monitoring.metrics import metrics_route
+from impl.api.native.api import PREFIX, NativeApi
+from impl.api.native.guard import Guard
+from impl.api.native.rights import BLOBS
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces

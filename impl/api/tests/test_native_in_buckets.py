@@ -9,10 +9,10 @@ from collections.abc import Awaitable, Callable, Mapping
 import pytest
 from msgspec.structs import replace
 
-from impl.api.bucket_registers import change_bucket
 from impl.api.http.body import BodyStream
-from impl.api.rights import BLOBS
+from impl.api.native.rights import BLOBS
 from impl.api.tests.faces import ROOT, Faces
+from impl.services.buckets.registers import change_bucket
 
 BUCKET = "/the-bucket"
 KEY = f"{BUCKET}/k"

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from impl.api.http.exchange import Request, Response
-from impl.api.nodes_only import GOOD_S, NodesOnly
+from impl.api.internal.authentication import GOOD_S, NodesOnly
 from impl.cluster.secret import CHALLENGE, Secret
 
 SECRET = Secret("0123456789abcdef")

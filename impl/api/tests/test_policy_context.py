@@ -10,7 +10,7 @@ import pytest
 from impl.access.arns import account_id
 from impl.access.condition_keys import KEYS
 from impl.access.tests.policies import S3, Statement, allow, deny, document
-from impl.api.rights import BLOBS
+from impl.api.native.rights import BLOBS
 from impl.api.s3.access import OF_ANY_KEY
 from impl.api.s3.operations import ROWS
 from impl.api.s3.tests.face import BUCKET

@@ -6,8 +6,8 @@ import pytest
 
 from impl.api.http.body import HIGH_BYTES
 from impl.api.http.limits import HttpLimits
-from impl.api.native import HEALTH
-from impl.api.rights import BLOBS
+from impl.api.native.api import HEALTH
+from impl.api.native.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, refusal, request_bytes, run
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import WAIT_S, until

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from impl.api import versions
-from impl.api.rights import BLOBS
+from impl.api.native.rights import BLOBS
 from impl.api.tests.faces import ROOT, Faces
+from impl.services.objects import versions
 
 MOST = 3
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"

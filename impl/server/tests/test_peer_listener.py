@@ -1,6 +1,6 @@
 """Which routes a node serves on which port."""
 
-from impl.api.metrics import metrics_route
+from impl.api.monitoring.metrics import metrics_route
 from impl.server.peer_listener import split
 
 

@@ -8,8 +8,8 @@ import msgspec
 
 from impl.access.iam.sessions import Session
 from impl.access.principal import Bindings
-from impl.api.iceberg.errors import CatalogError
 from impl.model import Attributes
+from impl.services.catalog.errors import CatalogError
 
 SEPARATOR: Final = "\x1f"
 LEVELS_MAX: Final = 16

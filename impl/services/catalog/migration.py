@@ -4,12 +4,12 @@ from typing import Final
 
 import msgspec
 
-from impl.api.walking import walk
 from impl.model import SYSTEM_START
 from impl.protocol.change import Condition
 from impl.services.catalog.entries import BLANK, Entry, Name
 from impl.services.catalog.store import Transaction, whole_body
 from impl.services.catalog.warehouse import Warehouse
+from impl.services.registers import walk
 
 OLD_START: Final = SYSTEM_START + "iceberg/"
 REMEMBERED_MAX: Final = 10_000

@@ -15,9 +15,9 @@ from impl.access.authorizer import not_authorized, request_of
 from impl.access.evaluator import Protection, Verdict, evaluate
 from impl.access.policy import Policy
 from impl.access.policy_conditions import of_tags
-from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchNamespace, NoSuchTable, NoSuchView
 from impl.services.catalog import policies
 from impl.services.catalog.entries import BLANK, DataFilter, Entry, Kind, Name, dotted, is_within, slashed
+from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchNamespace, NoSuchTable, NoSuchView
 from impl.services.catalog.files import Files, key_of
 from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.migration import migrate

@@ -14,15 +14,15 @@ from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 import msgspec
 
 from impl.api.http.body import WholeBody
-from impl.api.iceberg.errors import CatalogError, CommitFailed
-from impl.api.s3.path_queues import PathQueues
-from impl.api.walking import walk
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
 from impl.model import SYSTEM_START, Attributes, Head, attribute
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.catalog.errors import CatalogError, CommitFailed
+from impl.services.path_queues import PathQueues
+from impl.services.registers import walk
 
 START: Final = SYSTEM_START + "i/"
 RECORDS: Final = START + "_transactions/"

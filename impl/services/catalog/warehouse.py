@@ -19,15 +19,15 @@ from impl.access.errors import InvalidAccessKeyId
 from impl.access.iam.directory import Directory
 from impl.access.iam.sessions import Session
 from impl.access.policy_conditions import RequestProperties
-from impl.api.bucket_registers import read_bucket
-from impl.api.iceberg.errors import Forbidden, NoSuchWarehouse
-from impl.api.s3.path_queues import PathQueues
 from impl.errors import AmberioError, NeverWritten
+from impl.services.buckets.registers import read_bucket
 from impl.services.catalog.entries import Entry, Name, decoded, encoded
+from impl.services.catalog.errors import Forbidden, NoSuchWarehouse
 from impl.services.catalog.files import SCHEME, Files, Objects
 from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.metrics import LakehouseMetrics
 from impl.services.catalog.store import START, Store
+from impl.services.path_queues import PathQueues
 from impl.workers.pool import Workers
 
 Host = TypeVar("Host", bound=JobFiles)

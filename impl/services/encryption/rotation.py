@@ -3,7 +3,7 @@
 A rotation seals every data key and credential anew; bodies stay as they are. Its only state is in the canary, so any
 node can resume it, and several may run it at once.
 
-A key is retired only after a pass over all stores (impl/api/stores.py) in which every path, and its copy in the
+A key is retired only after a pass over all stores (impl/services/stores.py) in which every path, and its copy in the
 archive, was found not to need it. A path that fails is named and retried, and does not hold up the others.
 """
 
@@ -20,7 +20,6 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.api.stores import require_complete
 from impl.background import BackgroundTask
 from impl.environment import Clock
 from impl.errors import (
@@ -44,6 +43,7 @@ from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.sealed import PREFIXES, sealed_in, walk_sealed
 from impl.services.encryption.service import key_name
 from impl.services.outbox.registers import Outboxes
+from impl.services.stores import require_complete
 
 PAGE: Final = 256
 TRIES_MAX: Final = 16

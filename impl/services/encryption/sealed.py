@@ -3,10 +3,10 @@
 from collections.abc import AsyncIterator
 from typing import Final
 
-from impl.api.stores import walk_stores
 from impl.keys.master import key_ids_in
 from impl.model import CONTROL_START, ENVELOPE, UPLOADS_START, Attributes
 from impl.node.interface import ObjectNode
+from impl.services.stores import walk_stores
 
 PREFIXES: Final = (CONTROL_START, UPLOADS_START, "")
 """Where they can be. Uploads come before the objects that they become."""

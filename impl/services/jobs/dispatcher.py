@@ -16,8 +16,6 @@ from prometheus_client import Metric
 from impl import metrics
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire.errors import NoSuchBucket
-from impl.api.stores import require_not_hidden
-from impl.api.walking import is_ours
 from impl.background import BackgroundTask
 from impl.environment import Clock
 from impl.errors import AmberioError, TargetUnavailable
@@ -27,6 +25,8 @@ from impl.services.jobs.replicator import Replicator
 from impl.services.outbox import pending
 from impl.services.outbox.entries import ABANDON_MS, Delivery, Entry, delivered, next_for
 from impl.services.outbox.registers import START, Waiting
+from impl.services.registers import is_ours
+from impl.services.stores import require_not_hidden
 
 AT_ONCE: Final = 8
 """The keys that a node delivers to one target at once. After as many failures, a bucket waits for the next pass."""

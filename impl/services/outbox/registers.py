@@ -5,12 +5,12 @@ from typing import Final
 
 import msgspec
 
-from impl.api.walking import walk
 from impl.errors import Overloaded
 from impl.model import NULL_VERSION, SYSTEM_START, Head, Stored
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.services.outbox.entries import Entries, Entry, confirmed, withdrawn
+from impl.services.registers import walk
 
 START: Final = SYSTEM_START + "o/"
 TRIES_MAX: Final = 32

@@ -15,11 +15,11 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, json_response
-from impl.api.iceberg.errors import CatalogError
 from impl.request_scope import reserve
 from impl.services.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.files import LISTED_BYTES
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Key, Transaction

@@ -11,10 +11,10 @@ import structlog
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.services.catalog.entries import Entry, dotted
+from impl.services.catalog.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats import jobs, rebase, tables
 from impl.services.catalog.formats.tables import Change, Json

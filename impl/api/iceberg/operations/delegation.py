@@ -16,9 +16,9 @@ from impl.access.auth.canonical import canonical_pairs, canonical_path, canonica
 from impl.access.auth.payload import UNSIGNED
 from impl.access.auth.signing import ALGORITHM, Scope, sign, signing_key, string_to_sign
 from impl.access.iam.sessions import Temporary
-from impl.api.iceberg.errors import Forbidden
 from impl.api.s3.wire.names import copy_source
 from impl.services.catalog.entries import is_within
+from impl.services.catalog.errors import Forbidden
 from impl.services.catalog.files import SCHEME, Files, key_of
 from impl.services.catalog.formats.tables import Json, refusing
 from impl.services.catalog.resources import Resource

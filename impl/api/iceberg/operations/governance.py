@@ -15,10 +15,10 @@ from impl.access.iam.bindings import bind
 from impl.access.iam.records import Role, User
 from impl.access.principal import Bindings
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, operation
 from impl.services.catalog import policies
 from impl.services.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
+from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile
 from impl.services.catalog.files import key_of
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.job_files import JobFiles

@@ -13,11 +13,11 @@ from urllib.parse import quote
 import msgspec
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.errors import Forbidden, NoSuchFile
 from impl.api.iceberg.operations import delegation
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
 from impl.api.iceberg.operations.commits import Version, read_version
 from impl.services.catalog.entries import SEPARATOR, Entry
+from impl.services.catalog.errors import Forbidden, NoSuchFile
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Json

@@ -8,11 +8,11 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.errors import CatalogError, CommitFailed, NoSuchFile
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, Call, operation
 from impl.api.iceberg.operations.commits import Version, after_commit, apply
 from impl.api.iceberg.operations.loading import copies_of
 from impl.services.catalog.entries import Entry, Plan, Schedule, is_within
+from impl.services.catalog.errors import CatalogError, CommitFailed, NoSuchFile
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Change, Json

@@ -8,7 +8,6 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
-from impl.api.iceberg.errors import AlreadyExists, CatalogError
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.api.iceberg.operations.commits import (
     Version,
@@ -23,6 +22,7 @@ from impl.api.iceberg.operations.commits import (
 from impl.api.iceberg.operations.loading import loaded
 from impl.api.iceberg.operations.maintenance import to_purge
 from impl.services.catalog.entries import Entry, Kind, dotted
+from impl.services.catalog.errors import AlreadyExists, CatalogError
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Json

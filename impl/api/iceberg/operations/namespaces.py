@@ -6,9 +6,9 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.errors import AlreadyExists, NamespaceNotEmpty, NoSuchNamespace, Unprocessable
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, Call, operation, split
 from impl.services.catalog.entries import Entry, Name, decoded, dotted
+from impl.services.catalog.errors import AlreadyExists, NamespaceNotEmpty, NoSuchNamespace, Unprocessable
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 

@@ -15,13 +15,9 @@ from impl.access.authorizer import Authorizer, decide, not_authorized
 from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
-from impl.api.bucket_registers import write_bucket
 from impl.api.http.exchange import Response
-from impl.api.quotas import Quotas
 from impl.api.s3.bucket import listing
-from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.call import Call, owner_of, xml_response
-from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import acls, shapes, xml, xml_requests
 from impl.api.s3.wire.errors import (
     BucketAlreadyExists,
@@ -33,11 +29,15 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.names import check_bucket_name
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
-from impl.api.writers import Writers
 from impl.environment import Clock
 from impl.model import Stored
 from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
+from impl.services.buckets.guard import BucketGuard
+from impl.services.buckets.registers import write_bucket
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.writers import Writers
+from impl.services.path_queues import PathQueues
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
 BUCKET_CONCURRENCY: Final = 1000

@@ -10,9 +10,9 @@ from impl.api.s3.bucket import listing
 from impl.api.s3.call import Call, object_path, owner_of, xml_response
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.errors import InvalidArgument
-from impl.api.versions import spelled
 from impl.model import Head, Version
 from impl.node.interface import ObjectNode
+from impl.services.objects.versions import spelled
 from impl.summary import Summary, attributes_in
 
 Versions = Sequence[tuple[str, "Listed"]]

@@ -19,10 +19,10 @@ from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import acls, metadata, xml, xml_requests
 from impl.api.s3.wire.errors import InvalidRequest
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
-from impl.api.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, no_room_for_metadata
 from impl.errors import Overloaded
 from impl.model import Attributes
 from impl.protocol.change import Condition
+from impl.services.objects.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, no_room_for_metadata
 
 TRIES_MAX: Final = 64
 """How often a change is retried after a conflict with another write of the object."""

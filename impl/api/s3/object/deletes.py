@@ -10,8 +10,7 @@ from typing import Final
 import structlog
 
 from impl.access.actions import action_on
-from impl.api import conditions
-from impl.api.deletes import delete_current
+from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import documents, versions
 from impl.api.s3.bucket.buckets import Buckets
@@ -26,6 +25,7 @@ from impl.errors import AmberioError
 from impl.model import Head
 from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
+from impl.services.objects.deletes import delete_current
 
 AT_ONCE_MAX: Final = 16
 TRIES_MAX: Final = 16

@@ -1,7 +1,7 @@
 """Multipart uploads. An upload is a register, each part another, and completing is one write of the object.
 
 The bytes of a part are stored in the object's slot, as parts of a body, so the head that completes the upload refers to
-them without copying. A finished upload leaves only tombstones (`upload_registers.py`).
+them without copying. A finished upload leaves only tombstones (`impl/services/objects/uploads.py`).
 """
 
 import hashlib
@@ -12,7 +12,7 @@ import msgspec
 
 from impl import metrics
 from impl.access.bucket import Bucket
-from impl.api import conditions
+from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket import listing
@@ -21,14 +21,6 @@ from impl.api.s3.call import Call, number_argument, once_written, owner_of, writ
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse, write_condition
-from impl.api.s3.object.upload_registers import (
-    UploadRegisters,
-    id_start,
-    part_number,
-    part_path,
-    start_of,
-    upload_path,
-)
 from impl.api.s3.wire import checksums, lock_headers, metadata, shapes, upload_checksums, xml, xml_requests
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
@@ -44,13 +36,21 @@ from impl.api.s3.wire.errors import (
     PreconditionFailed,
 )
 from impl.api.s3.wire.shapes import CompletePart
-from impl.api.versions import metadata_bytes
 from impl.environment import Clock
 from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.node.interface import Made, ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.request_scope import parsed, reserve
+from impl.services.objects.uploads import (
+    UploadRegisters,
+    id_start,
+    part_number,
+    part_path,
+    start_of,
+    upload_path,
+)
+from impl.services.objects.versions import metadata_bytes
 from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4

@@ -7,7 +7,7 @@ import msgspec
 from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.access.authorizer import NEW_OBJECT
-from impl.api import conditions
+from impl.api.http import conditions
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets

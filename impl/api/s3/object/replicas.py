@@ -1,4 +1,4 @@
-"""Admits changes that another cluster replicates to this one. `impl/api/writers.py` keeps them in order."""
+"""Admits changes that another cluster replicates to this one. `services/objects/writers.py` keeps them in order."""
 
 from typing import Final
 

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from impl.access import bucket as registers
 from impl.access.bucket import Bucket
-from impl.api.s3.bucket.bucket_guard import BucketGuard, is_marked
 from impl.api.s3.wire.errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.errors import OutcomeUnknown
 from impl.model import Head, Stored
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
+from impl.services.buckets.guard import BucketGuard, is_marked
 
 NAME = "the-bucket"
 KNOWN = NoSuchBucket | BucketNotEmpty | OperationAborted | OutcomeUnknown

@@ -1,7 +1,7 @@
 """Objects that are in the archive, and not imported yet, belong to their bucket all the same."""
 
-from impl.api.bucket_registers import read_bucket
 from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.services.buckets.registers import read_bucket
 
 
 def test_their_bucket_cannot_be_deleted() -> None:

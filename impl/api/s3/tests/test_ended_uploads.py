@@ -6,10 +6,10 @@ from functools import partial
 
 import pytest
 
-from impl.api.s3.object import upload_registers
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import Listing, NodeDouble, Written
 from impl.model import SYSTEM_START, UPLOADS_START, Stored
+from impl.services.objects import uploads as upload_registers
 from impl.tests.waiting import until
 
 KEY = f"{BUCKET}/k"

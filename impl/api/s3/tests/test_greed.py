@@ -8,11 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from impl.access.bucket import Bucket, Documents, EncryptionRule, Quota
-from impl.api.bucket_registers import write_bucket
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
 from impl.server.delivery_client import RealDeliveryClient
+from impl.services.buckets.registers import write_bucket
 from impl.services.jobs import access_logs
 from impl.services.rules import elements
 from impl.services.rules.access_logs import LoggingEnabled

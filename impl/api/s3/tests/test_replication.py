@@ -9,12 +9,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from impl.api.bucket_registers import change_bucket
 from impl.api.s3.api import OTHERS
 from impl.api.s3.tests.face import BUCKET, Face
 from impl.archive.settings import ArchiveSettings
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
+from impl.services.buckets.registers import change_bucket
 from impl.services.jobs.delivery import Body, Reply
 from impl.services.jobs.messages import message
 

@@ -6,11 +6,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.access.bucket import Bucket
-from impl.api import versions as shared
 from impl.api.s3 import versions
 from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.model import NULL_VERSION, Head, PartRef
 from impl.protocol.change import Change, apply
+from impl.services.objects import versions as shared
 
 BUCKET = Bucket("b", 0, "", "", versioning="Enabled")
 UNVERSIONED = msgspec.structs.replace(BUCKET, versioning="")

@@ -8,8 +8,8 @@ import pyarrow
 from pyiceberg.avro import file as avro_file
 from pyiceberg.io import FileIO, InputFile, OutputFile
 
-from impl.api.iceberg.errors import NoSuchFile
 from impl.errors import ReplacedMeanwhile
+from impl.services.catalog.errors import NoSuchFile
 from impl.services.catalog.files import check_size
 from impl.services.catalog.formats.decoding import StrictDecoder, modest_rows, plain_avro
 from impl.services.catalog.job_files import JobFiles

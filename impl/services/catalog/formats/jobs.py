@@ -13,8 +13,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from impl.api.iceberg.errors import CatalogError
 from impl.services.catalog.entries import DataFilter, Entry, Kind
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.files import METADATA_BYTES_MAX, SCHEME
 from impl.services.catalog.formats import properties, rebase, scans, tables, views
 from impl.services.catalog.formats.file_io import BucketIO, read_file

@@ -6,7 +6,7 @@ All other properties are for engines, and are only stored.
 import re
 from typing import Final
 
-from impl.api.iceberg.errors import CatalogError
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats import rebase
 from impl.services.catalog.formats.tables import Json, ancestry, snapshots_of
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import fastavro
 from fastavro.schema import SchemaParseException
 
-from impl.api.iceberg.errors import CatalogError
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats.decoding import plain_avro
 from impl.services.catalog.formats.file_io import read_file
 from impl.services.catalog.formats.tables import REBASED_FROM, Change, Json, ancestry, decode, refusing, snapshots_of

@@ -18,8 +18,8 @@ from pyiceberg.typedef import Record
 from pyiceberg.utils.bin_packing import PackingIterator
 from pyparsing import ParseBaseException
 
-from impl.api.iceberg.errors import CatalogError, Forbidden
 from impl.services.catalog.entries import DataFilter
+from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.scans import ALL_ROWS, Table, field_ids
 from impl.services.catalog.formats.tables import Change, Json, as_json, committed, refusing
 

@@ -11,7 +11,7 @@ from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, ManifestGroupPlanner
 from pyiceberg.table.metadata import TableMetadata
 
-from impl.api.iceberg.errors import CatalogError
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.tables import Json, ancestry, parsed, refusing, snapshots_of, with_snapshots
 

@@ -19,7 +19,7 @@ from pyiceberg.table.metadata import TableMetadata, TableMetadataUtil, TableMeta
 from pyiceberg.table.sorting import UNSORTED_SORT_ORDER
 from pyiceberg.table.update import update_table_metadata
 
-from impl.api.iceberg.errors import CatalogError, CommitFailed
+from impl.services.catalog.errors import CatalogError, CommitFailed
 
 Json = dict[str, Any]
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from pyiceberg.view.metadata import ViewMetadata
 
-from impl.api.iceberg.errors import CatalogError, CommitFailed, IllegalArgument
+from impl.services.catalog.errors import CatalogError, CommitFailed, IllegalArgument
 from impl.services.catalog.formats.tables import Change, Json, numbered, refusing
 
 LAST_ADDED: Final = -1

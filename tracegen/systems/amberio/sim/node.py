@@ -16,12 +16,12 @@ from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
 from impl.access.settings import MonitoringSettings
-from impl.api.archive import ArchiveApi
-from impl.api.guard import Guard
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.iam.api import IamApi
-from impl.api.native import NativeApi
+from impl.api.native.api import NativeApi
+from impl.api.native.archive import ArchiveApi
+from impl.api.native.guard import Guard
 from impl.api.s3.api import S3Api
 from impl.archive.bucket import Bucket
 from impl.archive.interface import Archive

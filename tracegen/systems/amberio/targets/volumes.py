@@ -16,12 +16,12 @@ from typing import Final
 import msgspec
 
 from checker.history.blocks import OF_VOLUMES, Request, judge
-from impl.api.block.service import VolumeService
 from impl.config.volumes import VolumeSettings
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.log.objects import Layout
 from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.service import VolumeService
 from tracegen.backends.sim.loop import Owner, SimLoop, Stuck, no_collection
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import ARCHIVE_NEMESES

@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.sharing.hints import may_match, predicate_of
+from impl.services.sharing.hints import may_match, predicate_of
 
 COMPARISONS = {"=": operator.eq, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 NUMBERS = st.lists(st.integers(-3, 12), min_size=2, max_size=4)

@@ -13,9 +13,7 @@ from msgspec.structs import replace
 from impl.access.bucket import Bucket
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
-from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire.errors import NoSuchVersion, PreconditionFailed
-from impl.api.versions import spelled
 from impl.config.rules import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import NULL_VERSION, Applied, Attributes, Stored, with_attribute
@@ -23,9 +21,11 @@ from impl.node.interface import BodySource, ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
 from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.services.objects.versions import spelled
 from impl.services.outbox import pending
 from impl.services.outbox.entries import Entry, Origin, announced, finished, withdrawn
 from impl.services.outbox.registers import Outboxes
+from impl.services.path_queues import PathQueues
 from impl.services.rules.elements import Subject
 from impl.services.rules.replication import LATEST_HEADER, STATUS, Stamp
 

@@ -9,11 +9,11 @@ from itertools import accumulate
 from typing import Any, Final
 from urllib.parse import unquote
 
-from impl.api.iceberg.errors import CatalogError, NoSuchTable
-from impl.api.sharing.history import Description, FileAction
+from impl.services.catalog.errors import CatalogError, NoSuchTable
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.scans import FILES_MAX
 from impl.services.catalog.formats.tables import Json, decode
+from impl.services.sharing.history import Description, FileAction
 from impl.workers.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")

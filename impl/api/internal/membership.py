@@ -10,11 +10,11 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.internal import PREFIX
-from impl.api.nodes_only import NodesOnly
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.replica import PREFIX
 from impl.errors import InvalidArgument
 from impl.protocol.membership import Membership
 

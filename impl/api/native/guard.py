@@ -20,18 +20,18 @@ from impl.access.bucket import Bucket
 from impl.access.errors import AccessDenied, InvalidRequest
 from impl.access.policy_conditions import RequestProperties
 from impl.access.settings import HEALTH, METRICS, MonitoringSettings, NativeSettings
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Handler, Operation, Request, Response, Right, RightOf
+from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
-from impl.api.input_policy import OWNER_EXPECTED
-from impl.api.late_documents import check_again_at_end
-from impl.api.quotas import Quotas
-from impl.api.rights import BLOBS
+from impl.api.native.input_policy import OWNER_EXPECTED
+from impl.api.native.rights import BLOBS
 from impl.environment import Clock
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
 from impl.model import NULL_VERSION
 from impl.node.interface import Made, Node
+from impl.services.objects.quotas import Quotas
 
 ADMIN: Final = "admin_"
 """How the names of the admin API's operations begin. No setting opens them to anonymous clients."""

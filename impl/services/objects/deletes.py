@@ -1,11 +1,11 @@
 """Deletes an object when the request names no version. Shared by all APIs."""
 
 from impl.access.bucket import Bucket
-from impl.api.versions import no_room
 from impl.errors import InvalidArgument
 from impl.model import WHOLE_OBJECT
 from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
+from impl.services.objects.versions import no_room
 
 
 async def delete_current(

@@ -11,10 +11,10 @@ import msgspec
 
 from impl.access.iam.sessions import Session
 from impl.api.http.exchange import Request
-from impl.api.iceberg.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.errors import NeverWritten
 from impl.model import SYSTEM_START, Attributes
 from impl.services.catalog.entries import Name, encoded
+from impl.services.catalog.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.services.catalog.files import Files
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Store, Transaction

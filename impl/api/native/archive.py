@@ -7,13 +7,13 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.rights import on_list, on_object
-from impl.api.walking import Page, visible_page
+from impl.api.native.rights import on_list, on_object
 from impl.errors import InvalidArgument
 from impl.node.interface import ArchiveOperations, Indexed, ObjectNode
+from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"

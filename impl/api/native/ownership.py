@@ -14,13 +14,13 @@ from impl.access import bucket as registers
 from impl.access.arns import account_id
 from impl.access.auth import Verifier
 from impl.access.bucket import Bucket
-from impl.api import arguments
-from impl.api.bucket_registers import change_bucket, read_bucket
+from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
 from impl.environment import Clock
 from impl.errors import InvalidArgument
 from impl.node.interface import ObjectNode
+from impl.services.buckets.registers import change_bucket, read_bucket
 
 PREFIX: Final = "/_/api/v1/buckets"
 _BODY_BYTES_MAX: Final = 4096

@@ -7,16 +7,12 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments, conditions, input_policy
-from impl.api.deletes import delete_current, mark
+from impl.api.http import arguments, conditions
 from impl.api.http.body import BodyStream, WholeBody, require_digest
 from impl.api.http.exchange import HeaderPairs, Operation, Request, Response, error_response, json_response
 from impl.api.http.routes import Route
-from impl.api.quotas import Quotas
-from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
-from impl.api.versions import blob_id, no_room, spelled
-from impl.api.walking import Page, visible_page
-from impl.api.writers import Writers
+from impl.api.native import input_policy
+from impl.api.native.rights import BLOBS, on_list, on_object, on_requested_path
 from impl.errors import (
     AmberioError,
     Conflict,
@@ -35,6 +31,11 @@ from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import Encryption, default_of
+from impl.services.objects.deletes import delete_current, mark
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.versions import blob_id, no_room, spelled
+from impl.services.objects.writers import Writers
+from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1"
 HEALTH: Final = PREFIX + "/healthz"

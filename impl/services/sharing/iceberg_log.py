@@ -24,10 +24,10 @@ from pyiceberg.types import (
     StructType,
 )
 
-from impl.api.iceberg.errors import CatalogError
-from impl.api.sharing.history import Description, FileAction
+from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats.scans import Table, field_ids
 from impl.services.catalog.formats.tables import Json, ancestry
+from impl.services.sharing.history import Description, FileAction
 
 _SPARK: Final = {
     **{same: same for same in ("boolean", "long", "float", "double", "date", "string", "binary")},

@@ -5,9 +5,9 @@ from typing import Final
 
 from impl.access.actions import action_on
 from impl.access.policy_conditions import Context
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Request, Right, RightOf
-from impl.api.versions import spelled
+from impl.services.objects.versions import spelled
 
 BLOBS: Final = "/_/api/v1/blobs/"
 _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})

@@ -1,6 +1,6 @@
 """The internal API, under /internal/v1 (docs/reference/native-api.md): this replica's own records, for nodes and tools.
 
-Every request must prove knowledge of the cluster secret (`nodes_only.py`). Client keys give no access.
+Every request must prove knowledge of the cluster secret (`authentication.py`). Client keys give no access.
 """
 
 import hashlib
@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments
+from impl.api.http import arguments
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.nodes_only import NodesOnly
+from impl.api.internal.authentication import NodesOnly
 from impl.errors import DigestMismatch, InvalidArgument, NeverWritten
 from impl.model import Ballot, Head, Register, head_digest, present, slot_of
 from impl.node.interface import Healer, Replica

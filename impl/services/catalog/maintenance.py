@@ -9,18 +9,18 @@ from msgspec.structs import replace
 
 from impl.access.credentials import ANONYMOUS
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
-from impl.api.iceberg.errors import NoSuchWarehouse
-from impl.api.stores import require_not_hidden
-from impl.api.walking import is_ours, walk
 from impl.client import is_account
 from impl.errors import AmberioError
 from impl.model import Head, attribute
 from impl.protocol.change import Condition
 from impl.request_scope import DocumentBudget, request_scope
 from impl.services.catalog.entries import Entry, Schedule
+from impl.services.catalog.errors import NoSuchWarehouse
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import RECORDS, START, Transaction
 from impl.services.catalog.warehouse import Catalog, Warehouse
+from impl.services.registers import is_ours, walk
+from impl.services.stores import require_not_hidden
 
 EVERY_S: Final = 300.0
 STAGED_MS: Final = 7 * 86_400_000

@@ -1,0 +1,1 @@
+"""The internal API, under /internal/v1, for nodes and tools that know the cluster secret."""

@@ -1,0 +1,1 @@
+"""What monitoring systems read: health checks, metrics and spans."""

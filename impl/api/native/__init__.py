@@ -1,0 +1,1 @@
+"""The native API, under /_/api/v1 (docs/reference/native-api.md), and its access control."""

@@ -1,0 +1,1 @@
+"""Buckets: their registers, and the guard that orders writes with their deletion. Spec: Bucket.tla."""

@@ -1,0 +1,1 @@
+"""What Delta Sharing serves: shares, recipients, and the history of a shared table."""
