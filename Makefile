@@ -101,7 +101,7 @@ bench-peers: .venv/.ready  ## S3 side by side with Ceph RGW, Garage and moto; in
 	$(BIN)/python -m ci.bench server
 
 containers: .venv/.ready  ## fifty runs in containers: nothing of them stays; how many an hour, how soon they begin
-	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/tests/test_docker_left.py
+	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
 
 image: .venv/.ready  ## build the node's image, amberio, at the Docker engine (a minute or two)
 	$(BIN)/python -m tracegen.backends.docker.images amberio

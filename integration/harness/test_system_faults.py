@@ -12,6 +12,7 @@ import pytest
 
 from integration.support.packages import need
 from tracegen.backends.docker.engine import Mark, connect, left_by
+from tracegen.backends.tests.engine import need_engine
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Address, Node, System
 from tracegen.systems import faults
@@ -21,7 +22,6 @@ from tracegen.systems.faults import KINDS, Injector
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system
 from tracegen.systems.workloads import WORKLOADS, Session
-from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.gate
 

@@ -20,8 +20,8 @@ from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 from integration.admin.test_quickstart import server
 from integration.support.packages import ROOT, from_conda_forge
 from tracegen.backends.spawning import free_ports
+from tracegen.backends.tests.engine import need_engine
 from tracegen.cli.ci_job import JUNIT, SUMMARY
-from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.gate
 

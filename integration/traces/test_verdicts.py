@@ -384,7 +384,9 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(honest: Pa
         if seen[event["event"]] <= OF_A_KIND_MAX:
             wrong += schema.faults(event)
     assert wrong[:10] == []
-    of_stripes = {kind for other in MANIFEST.also for kind in other.kinds}  # see tracegen/tests/test_stripes.py
+    of_stripes = {
+        kind for other in MANIFEST.also for kind in other.kinds
+    }  # see tracegen/systems/amberio/tests/sim/test_stripes.py
     assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - of_stripes - OF_THE_ARCHIVE - OF_A_LOST_DISK - {
         "Guard",
         "Recall",

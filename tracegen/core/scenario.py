@@ -198,7 +198,7 @@ class Scenario:
 
 def names() -> list[str]:
     """The scenarios that come with the harness, by group and name."""
-    found = [load(path) for path in SCENARIOS.glob("*.toml")]
+    found = [load(path) for path in SCENARIOS.glob("*/*.toml")]
     return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
 
 
@@ -212,10 +212,10 @@ def find(name_or_path: str) -> Scenario:
         if not path.is_file():
             raise ScenarioError(f"{path}: no such file")
         return load(path)
-    path = SCENARIOS / f"{name_or_path}.toml"
-    if not path.is_file():
+    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
+    if name_or_path not in files:
         raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(names())}")
-    return load(path)
+    return load(files[name_or_path])
 
 
 def load(path: Path) -> Scenario:

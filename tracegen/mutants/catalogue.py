@@ -47,13 +47,14 @@ class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A deliberate bug. `caught_by`: at least one of these checks must catch it.
 
-    `shown_by` names a scenario that catches it in the simulator, for a mutant that drawn ones rarely or never do.
+    `scenario` names a scenario that catches it in the simulator, for a mutant that drawn ones rarely or never do.
     """
 
     change: tuple[Change, ...]
     breaks: str = "(its file does not say)"
     caught_by: tuple[Side, ...] = ("trace", "history", "run", "crash")
-    shown_by: str = ""
+    target: str = "cluster"
+    scenario: str = ""
 
     @property
     def files(self) -> tuple[str, ...]:
@@ -66,9 +67,15 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @cache
-def names() -> tuple[str, ...]:
-    """All mutants that come with the harness."""
-    return tuple(sorted(file.stem for file in PATCHES.glob("*.toml")))
+def files() -> dict[str, Path]:
+    """All mutants that come with the harness, by name."""
+    return dict(sorted((file.stem, file) for file in PATCHES.glob("*/*.toml")))
+
+
+@cache
+def names(target: str = "cluster") -> tuple[str, ...]:
+    """The mutants that this target of the simulator catches."""
+    return tuple(name for name in files() if find(name).target == target)
 
 
 @cache
@@ -79,8 +86,8 @@ def seen_by(*sides: Side) -> tuple[str, ...]:
 
 def find(name: str) -> Mutant:
     """The mutant with this name, or in this file. Raises HarnessError if it cannot be used."""
-    file = PATCHES / f"{name}.toml"
-    if name not in names():
+    file = files().get(name)
+    if file is None:
         file = Path(name)
         if file.suffix not in (".toml", *DIFFS):
             raise HarnessError(f"no mutant is called {name!r}; there are: {', '.join(names())}")

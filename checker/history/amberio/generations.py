@@ -41,8 +41,8 @@ class Generation:
         "maker",
         "modified",
         "note",
+        "scenario",
         "sha256",
-        "shown_by",
         "size_bytes",
         "visitors",
     )
@@ -54,7 +54,7 @@ class Generation:
         self.visitors: list[Operation] = []  # deletes of a version, one of which may have made it
         self.first_answered: Operation | None = None  # of the operations answered with it, the first to return
         self.last_asked: Operation | None = None  # of those that saw it as the current one, the last invoked
-        self.shown_by: Operation | None = None  # the operation that showed the following
+        self.scenario: Operation | None = None  # the operation that showed the following
         self.deleted: bool | None = None
         self.etag: str | None = None
         self.sha256: str | None = None
@@ -140,8 +140,8 @@ class Known:
     def show(self, number: int, shown: Content, operation: Operation) -> None:
         """Record the content that an answer shows for a generation; it must be the same in every answer."""
         generation = self.of(number)
-        if generation.shown_by is None:
-            generation.shown_by = operation
+        if generation.scenario is None:
+            generation.scenario = operation
             generation.deleted, generation.etag, generation.sha256, generation.size_bytes = shown[:4]
             generation.note, generation.modified = shown.note, shown.modified
             return
@@ -153,9 +153,9 @@ class Known:
                 self.fault(
                     "one-content",
                     f"generation {number} is one thing to {operation.id} ({name} {mine}) "
-                    f"and another to {generation.shown_by.id} ({name} {other})",
+                    f"and another to {generation.scenario.id} ({name} {other})",
                     operation,
-                    generation.shown_by,
+                    generation.scenario,
                 )
                 return
         generation.deleted = shown.deleted if generation.deleted is None else generation.deleted

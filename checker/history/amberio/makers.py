@@ -192,16 +192,16 @@ def _may_show_again(write: Operation) -> bool:
 
 
 def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> None:
-    shown_by = generation.shown_by
-    assert shown_by is not None
-    generation.begun = shown_by  # so that it is reported only once
+    scenario = generation.scenario
+    assert scenario is not None
+    generation.begun = scenario  # so that it is reported only once
     for other_number, other in known.generations.items():
         if other is not generation and other.sha256 == generation.sha256 and other.maker is not None:
             known.fault(
                 "write-once",
-                f"{shown_by.id} read the body of {other.maker.id} at generation {number}, "
+                f"{scenario.id} read the body of {other.maker.id} at generation {number}, "
                 f"but that write made generation {other_number}",
-                shown_by,
+                scenario,
                 other.maker,
             )
             return
@@ -209,16 +209,16 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
         if failed.sha256 == generation.sha256:
             known.fault(
                 "failed-without-effect",
-                f"{shown_by.id} read the body of {failed.id} at generation {number}, but that write had failed "
+                f"{scenario.id} read the body of {failed.id} at generation {number}, but that write had failed "
                 f"(status {failed.status})",
-                shown_by,
+                scenario,
                 failed,
             )
             return
     known.fault(
         "written-bytes",
-        f"{shown_by.id} read generation {number} with a body (sha256 {generation.sha256}) that no client wrote",
-        shown_by,
+        f"{scenario.id} read generation {number} with a body (sha256 {generation.sha256}) that no client wrote",
+        scenario,
     )
 
 
@@ -254,12 +254,12 @@ def _settle_amended(known: Known) -> None:
                     f"{generation.maker.id} (tag) made generation {number}, whose {name} is {new}; that of generation "
                     f"{number - 1} is {old}",
                     generation.maker,
-                    *(each.shown_by for each in (before, generation) if each.shown_by is not None),
+                    *(each.scenario for each in (before, generation) if each.scenario is not None),
                 )
                 break
         else:
-            known.show(number, before.content, before.shown_by or generation.maker)
-            known.show(number - 1, generation.content, generation.shown_by or generation.maker)
+            known.show(number, before.content, before.scenario or generation.maker)
+            known.show(number - 1, generation.content, generation.scenario or generation.maker)
 
 
 # -- generations that no answer accounts for

@@ -43,7 +43,7 @@ def _fault(known: Known, number: int, asked: str, before: Generation) -> None:
         found = "nothing was ever written"
     else:
         found = f"generation {number - 1} is " + ("a tombstone" if before.deleted else f"there with etag {before.etag}")
-    others = [before.shown_by] if before.shown_by is not None else []
+    others = [before.scenario] if before.scenario is not None else []
     known.fault(
         "precondition", f"{maker.id} ({maker.kind}) made generation {number} and {asked}, but {found}", maker, *others
     )
@@ -58,13 +58,13 @@ def _check_refusals(order: Order) -> None:
 
         if not order.may_have_found(operation, justifies):
             number = order.numbers[order.window(operation)[0]]
-            shown_by = order.known.generations[number].shown_by
+            scenario = order.known.generations[number].scenario
             order.known.fault(
                 "refused-rightly",
                 f"{operation.id} ({operation.kind}, condition {operation.condition}) was refused with status "
                 f"{operation.status}, but generation {number} satisfied it all the while",
                 operation,
-                *([shown_by] if shown_by is not None else []),
+                *([scenario] if scenario is not None else []),
             )
 
 

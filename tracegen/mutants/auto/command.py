@@ -15,7 +15,7 @@ from checker.terminal import Terminal, echo_json
 from tracegen.core.errors import HarnessError
 from tracegen.mutants.auto.attempts import all_attempts, run
 from tracegen.mutants.auto.operators import Made, mutants_of
-from tracegen.mutants.auto.trying import Result, Trials, Tried, argued
+from tracegen.mutants.auto.trying import Result, Trials, Tried, waived
 from tracegen.mutants.catalogue import SOURCES, write_mutant
 from tracegen.runner.checking import ACCEPTED, REFUSED
 
@@ -62,7 +62,7 @@ def try_all(modules: Sequence[str], sample: int | None, seed: int, jobs: int, ru
     survivors = [one for one in tried if one.result in ("survived", "not reached")]
     for one in survivors:
         console.print(f"{_named(one.made)}: {one.result}; {_patch(one.made, runs)}")
-    for one in (one for one in tried if one.result in ("caught", "hung") and one.made.key in argued()):
+    for one in (one for one in tried if one.result in ("caught", "hung") and one.made.key in waived()):
         console.print(f"{_named(one.made)}: {one.result}, so delete its argument; {one.why}")
     console.print(_table(made, tried))
     if as_json:

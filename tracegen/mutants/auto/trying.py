@@ -21,7 +21,7 @@ from tracegen.mutants.auto.probes import Probe, with_probes
 from tracegen.mutants.catalogue import SOURCES, Change, Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
 
-ARGUED: Final = package_directory("tracegen.mutants.auto") / "argued"
+WAIVED: Final = package_directory("tracegen.mutants") / "waived"
 HONEST_S_MAX: Final = 120.0
 HANGS_AFTER_S: Final = 4.0
 SLOWER_MAX: Final = 4
@@ -29,7 +29,7 @@ SLOWER_MAX: Final = 4
 ALONE_MAX: Final = 2
 GROUP_MAX: Final = 24
 
-Result = Literal["caught", "hung", "argued", "beyond", "survived", "not reached"]
+Result = Literal["caught", "hung", "waived", "beyond", "survived", "not reached"]
 Runner = Callable[[Attempt, Sequence[Change], float], Run]
 Line = TypeVar("Line")
 
@@ -60,9 +60,9 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 @cache
-def argued() -> dict[tuple[str, str, str, str], str]:
+def waived() -> dict[tuple[str, str, str, str], str]:
     """The reason why a mutant may survive, by `Made.key`."""
-    packages = (each.read_bytes() for each in ARGUED.glob("*.toml"))
+    packages = (each.read_bytes() for each in WAIVED.glob("*.toml"))
     files = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Argued]]).items())
     entries = ((file, one) for file, own in files for one in own)
     return {(file, one.within, one.code, what): one.why for file, one in entries for what in one.changes}
@@ -128,8 +128,8 @@ class Trials:
         if found := next((run for run in runs if run.finding), None):
             result: Result = "hung" if found.finding == HUNG else "caught"
             return Tried(made, result, len(runs), f"{found.attempt}: {found.finding}")
-        if why := argued().get(made.key):
-            return Tried(made, "beyond" if why.startswith("Beyond") else "argued", len(runs), why)
+        if why := waived().get(made.key):
+            return Tried(made, "beyond" if why.startswith("Beyond") else "waived", len(runs), why)
         return Tried(made, "survived" if self._hits(made) else "not reached", len(runs))
 
     def _hits(self, made: Made) -> dict[Attempt, int]:

@@ -23,7 +23,11 @@ EVERY: Final = 3
 @cache
 def corners() -> tuple[Scenario, ...]:
     """The scenarios of the group, by name."""
-    return tuple(each for each in map(load, sorted(SCENARIOS.glob("*.toml"))) if each.group == GROUP)
+    return tuple(
+        each
+        for each in map(load, sorted(SCENARIOS.glob("*/*.toml"), key=lambda file: file.name))
+        if each.group == GROUP
+    )
 
 
 def scenario_of(seed: int) -> Scenario:

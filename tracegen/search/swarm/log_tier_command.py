@@ -18,7 +18,7 @@ from tracegen.search.swarm.subsystems import try_seeds
 if TYPE_CHECKING:
     from tracegen.systems.amberio.targets.log_tier.run import Outcome
 
-MUTANTS: Final = {file.stem: str(file) for file in sorted(catalogue.PATCHES.with_name("log-tier").glob("*.toml"))}
+MUTANTS: Final = {name: name for name in catalogue.names("log-tier")}
 
 
 def log_tier_command(

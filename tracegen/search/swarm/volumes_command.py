@@ -17,7 +17,7 @@ from tracegen.search.swarm.subsystems import try_seeds
 if TYPE_CHECKING:
     from tracegen.systems.amberio.targets.volumes import Outcome
 
-MUTANTS: Final = {file.stem: str(file) for file in sorted(catalogue.PATCHES.with_name("volumes").glob("*.toml"))}
+MUTANTS: Final = {name: name for name in catalogue.names("volumes")}
 """They have a folder of their own, as no other command's workload could catch them."""
 
 

@@ -1,0 +1,34 @@
+"""A Docker engine for tests: a running one, or dockerd started by the test where that is allowed."""
+
+import subprocess
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from tracegen.backends.docker.engine import connect
+from tracegen.backends.docker.images import Images, images
+from tracegen.core.errors import HarnessError
+
+ROOT = Path(__file__).resolve().parents[3]
+START_S = 120.0
+
+
+def need_engine() -> Images:
+    """The images of this checkout. Without an engine, it skips the test with the reason."""
+    found = _images()
+    if isinstance(found, Images):
+        return found
+    pytest.skip(f"no containers: {found}")
+
+
+@cache
+def _images() -> Images | str:
+    """The images, or the reason why there are none."""
+    done = subprocess.run([ROOT / "ci" / "docker-engine"], capture_output=True, text=True, timeout=START_S, check=False)
+    if done.returncode:
+        return done.stdout.strip() or done.stderr.strip()
+    try:
+        return images(connect(), lambda _: None)
+    except HarnessError as error:
+        return str(error)

@@ -1,0 +1,93 @@
+"""The mutants as files: each fits the current source, and a program runs with exactly its changes."""
+
+import json
+import subprocess
+import sys
+from difflib import unified_diff
+from pathlib import Path
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.mutants import catalogue
+from tracegen.mutants.start import PROGRAM, changed
+
+lines = st.lists(st.integers(0, 99).map("line {}\n".format), min_size=1, max_size=40, unique=True)
+
+
+@pytest.mark.parametrize("name", catalogue.names())
+def test_a_mutant_fits_the_source_as_it_is_and_leaves_python(name: str) -> None:
+    mutant = catalogue.find(name)
+    assert mutant.change == catalogue.changes_of([name])
+    for file in mutant.files:
+        own = [msgspec.to_builtins(change) for change in mutant.change if change.file == file]
+        source = (catalogue.SOURCES / file).read_text()
+        assert compile(changed(source, own), file, "exec") != compile(source, file, "exec")
+
+
+def test_shown_by_names_a_scenario_that_exists() -> None:
+    assert {catalogue.find(name).scenario for name in catalogue.names()} <= {"", *scenarios.names()}
+
+
+def test_each_mutant_breaks_a_promise_of_its_own() -> None:
+    promises = [catalogue.find(name).breaks for name in catalogue.names()]
+    assert len(set(promises)) == len(promises) > 0
+
+
+@given(lines, lines, st.integers(0, 3))
+def test_a_unified_diff_is_a_mutant(before: list[str], after: list[str], context: int) -> None:
+    diff = "".join(unified_diff(before, after, "a/x.py", "b/x.py", n=context))
+    hunks = [msgspec.to_builtins(change) for change in catalogue.of_diff(diff)]
+    # a hunk that only inserts lines cannot be located without context, nor one whose text is the end of another line
+    if all("".join(before).count(hunk["find"]) == 1 for hunk in hunks):
+        assert changed("".join(before), hunks) == "".join(after)
+    assert {hunk["file"] for hunk in hunks} <= {"x.py"}
+
+
+@pytest.mark.parametrize(("find", "count"), [("no such text", "0"), ("import ", "[1-9][0-9]+")])
+def test_a_text_that_is_not_there_exactly_once_is_an_error_that_says_so(find: str, count: str, tmp_path: Path) -> None:
+    file = tmp_path / "mine.toml"
+    file.write_text(f"[[change]]\nfile = 'impl/server/main.py'\nfind = '{find}'\nreplace = ''\n")
+    with pytest.raises(HarnessError, match=f"impl/server/main.py has this text {count} times, not once"):
+        catalogue.changes_of([str(file)])
+
+
+def test_a_program_runs_with_the_changes_in_the_modules_that_it_imports(tmp_path: Path) -> None:
+    package = tmp_path / "program"
+    package.mkdir()
+    (package / "__init__.py").write_text("ONE = 1\n")
+    (package / "__main__.py").write_text(
+        "import sys\nfrom program import ONE, other\nprint(ONE, other.TWO, sys.argv[1:])\n"
+    )
+    (package / "other.py").write_text("TWO = 2\n")
+    changes = tmp_path / "changes.json"
+
+    def output(*patches: tuple[str, str, str]) -> str:
+        changes.write_text(json.dumps([dict(zip(("file", "find", "replace"), one, strict=True)) for one in patches]))
+        command = [sys.executable, str(PROGRAM), str(changes), "-m", "program", "a"]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+
+    assert output() == "1 2 ['a']\n"
+    assert output(("program/__init__.py", "1", "3"), ("program/other.py", "2", "4")) == "3 4 ['a']\n"
+    assert output(("program/__main__.py", "print(ONE,", "print(0,")) == "0 2 ['a']\n"
+    assert output(("program/other.py", "2", "4; assert TWO == 2")) == "1 4 ['a']\n", "no assertion stops a mutant"
+    (package / "other.py").write_text("from program import ONE\nassert ONE == 1\nTWO = 2\n")
+    assert output(("program/__init__.py", "1", "3")) == "3 2 ['a']\n", "nor does one in another module"
+
+
+def test_no_mutant_uses_a_name_that_the_server_no_longer_has(tmp_path: Path) -> None:
+    """Such a mutant only crashes, and would count as caught."""
+    for name in catalogue.names():
+        changes = catalogue.find(name).change
+        for number, file in enumerate(catalogue.find(name).files):
+            own = [msgspec.to_builtins(change) for change in changes if change.file == file]
+            source = changed((catalogue.SOURCES / file).read_text(encoding="utf-8"), own)
+            (tmp_path / f"{name}-{number}.py").write_text(source, encoding="utf-8")
+    undefined_names = ["--isolated", "--no-cache", "--target-version=py311", "--select=F821", "--output-format=concise"]
+    command = [sys.executable, "-m", "ruff", "check", *undefined_names, str(tmp_path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,43 @@
+"""O2: erasure coding under faults. The unmutated server passes, and TLC refuses its mutants."""
+
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from checker.verify import Options, verify
+from tracegen.core import scenario as scenarios
+from tracegen.mutants import catalogue
+from tracegen.search.swarm.trial import try_seed
+
+SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
+SEEDS: Final = range(1, 9)
+
+
+def test_every_mutant_of_stripes_has_its_scenario() -> None:
+    assert {catalogue.find(name).scenario for name in catalogue.names() if name.startswith("stripe-")} <= set(SCENARIOS)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("mutant", "guard"),
+    [
+        ("acknowledged-at-k", "Survives"),
+        ("denied-while-pinned", r"\in pins"),
+        ("retired-unverified", "verified"),
+    ],
+)
+def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_path: Path) -> None:
+    scenario = scenarios.find(catalogue.find(f"stripe-{mutant}").scenario)
+    outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
+    verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
+    assert verdict.status == "refused"
+    assert any(guard in each.text + each.of for each in verdict.refused[0].conjuncts if each.holds is False)
+
+
+@pytest.mark.deep
+def test_tlc_accepts_an_honest_run_that_takes_every_action(tmp_path: Path) -> None:
+    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("stripes-moved"))
+    verdict = verify(Path(outcome.kept), Options())
+    assert (verdict.status, verdict.spec) == ("accepted", "membership and striping")
+    assert [action for action in verdict.never_taken if "Shard" in action or "Stripe" in action] == []

@@ -1,0 +1,59 @@
+"""Clusters whose membership changes: drawn by the swarm, simulated or real, and replayed by TLC."""
+
+import asyncio
+import tomllib
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tracegen.backends.choice import execute_on
+from tracegen.backends.tests.engine import need_engine
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.writing import to_toml
+from tracegen.runner.checking import verify
+from tracegen.search.swarm import draw_changes
+from tracegen.search.swarm.corners import scenario_of
+from tracegen.search.swarm.trial import try_seed
+
+
+def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
+    drawn = [scenario_of(seed) for seed in (*draw_changes.SEEDS[:100], *draw_changes.BRIEF_SEEDS[:20])]
+    for each in drawn:
+        assert replace(scenarios.parse(tomllib.loads(to_toml(each)), each.path), path=each.path) == each
+        assert all(fault.ends_s < each.duration_s for fault in each.faults)
+    words = {word.strip(";") for each in drawn for word in each.cluster.changes.split()}
+    assert words >= {"add", "remove", "replace", "dead", "weight", "factor", "pause", "n16"}
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("backend", ["process", pytest.param("docker", marks=pytest.mark.containers)])
+def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path) -> None:
+    if backend == "docker":
+        need_engine()
+    run_paths = RunPaths(tmp_path / "run")
+    usual = scenarios.find("members-cut-in-a-move")
+    busier = replace(usual, workload=replace(usual.workload, clients_per_node=3))  # enough evidence on a slow machine
+    report = asyncio.run(execute_on(backend, busier, 1, run_paths))
+    assert report.problems == []
+    assert any(b'"event":"Copy"' in file.read_bytes() for file in run_paths.traces.glob("n4.*"))
+    checked = asyncio.run(verify(run_paths, "--jvms=1"))
+    assert checked.verdict.status == "accepted", checked.text
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("mutants", [(), ("move-quorum-of-the-target",), ("move-copies-without-promises",)])
+def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
+    status = "refused" if mutants else "accepted"
+    outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
+    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text
+
+
+@pytest.mark.deep
+def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
+    """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
+    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("members-rolling"))
+    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    assert checked.verdict.status == "accepted", checked.text
