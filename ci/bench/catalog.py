@@ -17,7 +17,7 @@ from ci.bench.cluster import cpu_s
 from integration.lakehouse.test_engines import engine
 from integration.support.closed_nodes import ClosedNodes
 from integration.support.cluster import Reply, running
-from tracegen.systems.amberio.drills import appends
+from tracegen.systems.amberio.features import appends
 
 TABLES = int(os.environ.get("BENCH_TABLES", "10000"))
 SNAPSHOTS = 10_000

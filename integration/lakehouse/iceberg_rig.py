@@ -23,7 +23,7 @@ from impl.services.encryption.service import Encryption
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.writers import Writers
 from impl.workers.pool import WorkerPool
-from tracegen.systems.amberio.drills import appends
+from tracegen.systems.amberio.features import appends
 
 BOB = Identity("AKIABOB", "bob")
 TABLES = "namespaces/db/tables"

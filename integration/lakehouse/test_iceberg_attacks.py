@@ -24,7 +24,7 @@ from impl.services.catalog.job_files import JobFiles
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
 from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, WORKERS, Lake, T, new, setting, story
-from tracegen.systems.amberio.drills.appends import REBASING
+from tracegen.systems.amberio.features.appends import REBASING
 
 pytestmark = pytest.mark.gate
 

@@ -12,7 +12,7 @@ from impl.services.catalog.files import Files
 from impl.services.catalog.formats.properties import expired_snapshots
 from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, story
-from tracegen.systems.amberio.drills.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
+from tracegen.systems.amberio.features.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 
 
 @story

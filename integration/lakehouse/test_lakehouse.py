@@ -15,7 +15,7 @@ from impl.tests.moved import assert_moved
 from integration.lakehouse.test_engines import engine
 from integration.support.administered import Administered
 from integration.support.cluster import running, wait_until
-from tracegen.systems.amberio.drills.appends import REBASING, SCHEMA
+from tracegen.systems.amberio.features.appends import REBASING, SCHEMA
 
 pytestmark = pytest.mark.clients
 

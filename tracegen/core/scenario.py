@@ -54,7 +54,7 @@ class ClusterShape:
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
       The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
-    - `changes`: how the membership changes (`systems/amberio/drills/operators.py`); the last `spares` of the nodes
+    - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
       are no members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.

@@ -35,10 +35,10 @@ from tracegen.systems.amberio.archive.audit import audit
 from tracegen.systems.amberio.archive.judge import finalized_early
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
-from tracegen.systems.amberio.drills.drill import Drill
-from tracegen.systems.amberio.drills.operators import Operators, RemoteOperators
+from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vain
 from tracegen.systems.amberio.operations import LISTS, Listed
+from tracegen.systems.amberio.operators import Operators, RemoteOperators
 from tracegen.systems.amberio.probes import RESPONSE_S, coordinator_of, until_connected
 from tracegen.systems.amberio.unnoticed import noticed
 from tracegen.systems.amberio.workload.alive import await_responses, write_everywhere
@@ -150,7 +150,7 @@ class _Run:
             seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario)
         )
         self._revocations = Revocations(self._shared)
-        self._drill: Drill | None = None
+        self._drill: FeatureWorkload | None = None
         self._operators: Operators | None = None
         self._problems: list[str] = []
         self._seconds: dict[str, float] = {}
@@ -173,9 +173,9 @@ class _Run:
             await self._shared.api.begin_load(self._cluster)
             if self._scenario.cluster.drill == "catalog":
                 with importing("iceberg", self._scenario.name):
-                    from tracegen.systems.amberio.drills.catalog import CatalogDrill
+                    from tracegen.systems.amberio.features.catalog import CatalogWorkload
 
-                self._drill = CatalogDrill(
+                self._drill = CatalogWorkload(
                     self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000
                 )
                 await self._drill.begin()

@@ -30,11 +30,12 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
-from tracegen.search.swarm import draw_changes, draw_codes, incidents_command, log_tier_command, store_command
+from tracegen.search.swarm import incidents_command, log_tier_command, store_command
 from tracegen.search.swarm.child import Child
+from tracegen.systems.amberio.generator import extensions
 from tracegen.systems.amberio.watch.findings import look
 
-SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
+SEEDS: Final = (*range(1, 49), *extensions.BRIEF_SEEDS[:12], *extensions.CODE_SEEDS[:4])
 CRASH: Final = "crash"
 FILES_CRASH: Final = "crash of the engine files"
 LOG_CRASH: Final = "crash of the log tier"
@@ -201,7 +202,7 @@ def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
 
 
 def _crash(attempt: Attempt) -> Sequence[str]:
-    from tracegen.systems.amberio.sim.logs import quiet_logs  # imports the server
+    from tracegen.systems.amberio.sim.simulation import quiet_logs  # imports the server
     from tracegen.systems.amberio.targets.crash.run import try_seed
 
     quiet_logs()

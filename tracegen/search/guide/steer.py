@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from tracegen.core.scenario import Scenario
-from tracegen.search.guide.vary import VARIATIONS, Variation
+from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.watch.reached import Reached
 
 Draw = Callable[[int], Scenario]

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.search.guide.steer import Guide
-from tracegen.search.swarm.draw import draw
 from tracegen.search.swarm.pool import Chunk, workers
 from tracegen.search.swarm.trial import Outcome
+from tracegen.systems.amberio.generator.base import draw
 
 GENERATION: Final = 16
 CHUNK: Final = 4

@@ -18,7 +18,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.faults.inject import Injection
-from tracegen.search.swarm.corners import scenario_of
+from tracegen.systems.amberio.generator.extensions import scenario_of
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.findings import By, look
 from tracegen.systems.amberio.watch.reached import Reached

@@ -21,8 +21,8 @@ from tracegen.core.writing import to_toml
 from tracegen.search.guide import coverage
 from tracegen.search.guide.steer import FRESH_FIRST, Guide
 from tracegen.search.guide.swarm import try_guided
-from tracegen.search.guide.vary import VARIATIONS, Variation
-from tracegen.search.swarm.draw import OF_LINKS, draw, may_both_be
+from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
+from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events
 from tracegen.systems.amberio.watch.findings import look

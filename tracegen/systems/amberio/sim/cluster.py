@@ -29,22 +29,21 @@ from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import Crossing, NodeState
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
-from tracegen.systems.amberio.sim import stripes
+from tracegen.systems.amberio.features.table import DRILLS, SimDeliveryClient
 from tracegen.systems.amberio.sim.archive import SimBucket
-from tracegen.systems.amberio.sim.audit import audit, corrupt_rows, rows_left, unstored
+from tracegen.systems.amberio.sim.audits import stripes
+from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
+from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
+from tracegen.systems.amberio.sim.audits.queries import audit_queries
+from tracegen.systems.amberio.sim.audits.quiescence import Quiescence
+from tracegen.systems.amberio.sim.audits.stripes import untraced
 from tracegen.systems.amberio.sim.connection import SimConnection
-from tracegen.systems.amberio.sim.corruption import rot, rot_database, rot_log
-from tracegen.systems.amberio.sim.detector_drill import DetectorDrill
+from tracegen.systems.amberio.sim.corruption import old_for_certain, rot, rot_database, rot_log
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.glitching import Glitching
-from tracegen.systems.amberio.sim.logs import quiet_logs
-from tracegen.systems.amberio.sim.membership_drill import MembershipDrill
 from tracegen.systems.amberio.sim.node import SimNode
-from tracegen.systems.amberio.sim.old_copies import old_for_certain
-from tracegen.systems.amberio.sim.query_audit import audit_queries
-from tracegen.systems.amberio.sim.quiescence import Rest
-from tracegen.systems.amberio.sim.rules import DRILLS, SimDeliveryClient
+from tracegen.systems.amberio.sim.operators import SimOperators
 from tracegen.systems.amberio.sim.settings import (
     SECRET,
     body_settings,
@@ -53,7 +52,7 @@ from tracegen.systems.amberio.sim.settings import (
     draw_limits,
     settings_of,
 )
-from tracegen.systems.amberio.sim.stripe_events import untraced
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 
 FSYNC_S: Final = (0.0003, 0.003)
 WATCH_EVERY_S: Final = 0.04
@@ -188,8 +187,8 @@ class SimCluster:
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
             node.delivery_client = SimDeliveryClient(self._drill, f"{seed}/{node.name}") if self._drill else None
         self.glitching = Glitching(loop, self._nodes)
-        self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
-        self._rest = Rest(tuple(self._nodes.values()), shape, archive)
+        self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
+        self._rest = Quiescence(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and take bodies; None if they do so at once."""
 
@@ -321,7 +320,7 @@ class SimCluster:
             self._problems += untraced(self._run_paths.traces, insides, self._removed_files, self._lost_registers)
         views = {name: inside.running.liveness for name, inside in insides.items()}
         if self._has_drill and len(views) == len(self._nodes):
-            self._problems += await DetectorDrill(self, views).run()
+            self._problems += await DetectorAudit(self, views).run()
         for node in self._nodes.values():
             if node.owner is not None and node.owner.is_paused:
                 self.resume(node.name)

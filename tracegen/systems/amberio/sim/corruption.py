@@ -1,10 +1,12 @@
-"""Bit rot in the database of a simulated node."""
+"""Silent damage to the disks of a simulated node: bit rot in its database, and rollbacks."""
 
 import random
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from pathlib import Path
 from typing import Final
 
 import apsw
+import msgspec
 
 from impl.storage.engine import Engine
 from impl.storage.sqlite.engine import Sqlite
@@ -89,3 +91,40 @@ def flipped(found: bytes, draw: random.Random) -> bytes:
     corrupt = bytearray(found)
     corrupt[draw.randrange(len(corrupt))] ^= 1 << draw.randrange(8)
     return bytes(corrupt)
+
+
+# -- rolled-back disks
+# The server does not promise to detect a recent copy. Which disks may be rolled back follows from the write times in
+# the traces, independently of the watermarks by which nodes detect it.
+
+YOUNG_MS: Final = 100
+"""If a copy lacks only writes from this long before the node ended, that may go undetected (docs/operate/backup.md)."""
+FORGOTTEN_MS: Final = 2_000
+"""A node may forget how far the disks of others had come, as it learned that this long before its own end."""
+
+
+class _Durable(msgspec.Struct, gc=False):
+    time_ms: int
+    commit: int = 0
+    disk: int = 1
+
+
+def old_for_certain(traces: Path, node: str, copied_ms: int, ended_ms: int, other_ends_ms: Collection[int]) -> set[int]:
+    """The numbers of the disks that were written to after the copy, when all other nodes could learn and keep that.
+
+    `other_ends_ms` are the times at which any of those was killed or stopped.
+    """
+
+    def is_known(time_ms: int) -> bool:
+        return time_ms < ended_ms - YOUNG_MS and not any(
+            end_ms - FORGOTTEN_MS < time_ms <= end_ms for end_ms in other_ends_ms
+        )
+
+    decode = msgspec.json.Decoder(_Durable).decode
+    lines = (
+        decode(line)
+        for file in traces.glob(f"{node}.*.ndjson")
+        for line in file.read_bytes().splitlines()
+        if b'"commit":' in line
+    )
+    return {line.disk for line in lines if line.commit and copied_ms < line.time_ms and is_known(line.time_ms)}

@@ -1,4 +1,4 @@
-"""The clock, the chance, the network interface and the lock of a simulated node (`impl/environment.py`)."""
+"""The clock, randomness, network interface, lock and disk space of a simulated node (`impl/environment.py`)."""
 
 import asyncio
 import random
@@ -7,6 +7,7 @@ from typing import Final
 
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.backends.sim.network import SimNetwork
+from tracegen.backends.sim.vfs import SimDisk
 
 CLUSTER_ID: Final = "simulated"
 EPOCH_MS: Final = 1_800_000_000_000
@@ -68,3 +69,42 @@ class SimLock:
 
     def release(self) -> None:
         self.released_s = self._loop.time()
+
+
+TOTAL_BYTES: Final = 4 * 1024 * 1024
+"""Makes the reserve small enough for a run's deletes to use it up."""
+UNLIMITED_BYTES: Final = 1 << 40
+
+
+class SimSpace:
+    """Free and reserved space (`impl.storage.reserve.Space`). Like its disk, it outlives the node's incarnations."""
+
+    def __init__(self, disk: SimDisk) -> None:
+        self._disk = disk
+        self._reserved_bytes = 0
+        self._most_bytes = 0
+
+    @property
+    def is_short(self) -> bool:
+        """Is less reserved than once was?"""
+        return self._reserved_bytes < self._most_bytes
+
+    def total_bytes(self) -> int:
+        return TOTAL_BYTES
+
+    def free_bytes(self) -> int:
+        return UNLIMITED_BYTES if self._disk.free_bytes is None else self._disk.free_bytes
+
+    def grow(self, size_bytes: int) -> bool:
+        if size_bytes - self._reserved_bytes > self.free_bytes():
+            return False
+        self._resize(max(size_bytes, self._reserved_bytes))
+        return True
+
+    def shrink(self, size_bytes: int) -> None:
+        self._resize(min(size_bytes, self._reserved_bytes))
+
+    def _resize(self, size_bytes: int) -> None:
+        if self._disk.free_bytes is not None:
+            self._disk.free_bytes -= size_bytes - self._reserved_bytes
+        self._reserved_bytes, self._most_bytes = size_bytes, max(size_bytes, self._most_bytes)

@@ -1,6 +1,7 @@
 """The inside of a running simulated node: what its disks hold, what it believes that they hold, and what it works on.
 
-This is the only module that reads the server's private state. It judges nothing: see `quiescence.py`.
+This is the only module that reads the server's private state. It judges nothing: see
+`tracegen/systems/amberio/sim/audits/quiescence.py`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -15,7 +16,12 @@ from impl.archive.remote import RemoteArchive
 from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
 from impl.errors import InternalError
-from impl.model import UPLOAD_PARTS_START, Register, replicated
+from impl.model import (
+    UPLOAD_PARTS_START,
+    Head,
+    Register,
+    replicated,
+)
 from impl.node.maintenance.recoverer import Recoverer
 from impl.node.replica.grants import Grants
 from impl.node.startup.running import Running
@@ -231,3 +237,8 @@ def _read(store: RegisterStore, path: str) -> Register | None:
         return store.engine.read_all([path]).get(path)
     except CorruptRows:
         return None
+
+
+def digests_in(head: Head) -> set[str]:
+    """The replicated parts of all versions of a head."""
+    return {ref.digest for version in head.versions for ref in replicated(version.parts)}

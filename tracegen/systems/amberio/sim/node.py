@@ -48,12 +48,10 @@ from tracegen.backends.sim.network import SimNetwork
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.systems.amberio.sim.archive import SimBucket
-from tracegen.systems.amberio.sim.audit import digests_in
 from tracegen.systems.amberio.sim.disks import SimDisks
-from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom
-from tracegen.systems.amberio.sim.inside import Inside, part_in
+from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom, SimSpace
+from tracegen.systems.amberio.sim.inside import Inside, digests_in, part_in
 from tracegen.systems.amberio.sim.settings import KEYS
-from tracegen.systems.amberio.sim.space import SimSpace
 from tracegen.systems.amberio.sim.transfer import AT_ONCE, Transfer
 
 MOMENT_S: Final = 1e-6

@@ -38,12 +38,12 @@ from tracegen.backends.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.core.errors import HarnessError
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio import codes
-from tracegen.systems.amberio.drills.roles import GUEST_KEY
+from tracegen.systems.amberio.features import table as rules
+from tracegen.systems.amberio.features.log_tier import SETTINGS as LOG_SETTINGS
+from tracegen.systems.amberio.features.roles import GUEST_KEY
 from tracegen.systems.amberio.node_config import KEY
-from tracegen.systems.amberio.sim import rules
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
-from tracegen.systems.amberio.targets.log_tier.drill import SETTINGS as LOG_SETTINGS
 
 SLOTS: Final = 64
 SECRET: Final = "simulated-secret"

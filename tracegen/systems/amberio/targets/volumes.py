@@ -31,7 +31,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.schedule import PlannedFault, plan
 from tracegen.faults.inject import NEMESES, execute
-from tracegen.search.swarm.draw import draw
+from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.node import SimNode

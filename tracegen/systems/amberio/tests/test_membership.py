@@ -13,13 +13,13 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.writing import to_toml
 from tracegen.runner.checking import verify
-from tracegen.search.swarm import draw_changes
-from tracegen.search.swarm.corners import scenario_of
 from tracegen.search.swarm.trial import try_seed
+from tracegen.systems.amberio.generator import extensions
+from tracegen.systems.amberio.generator.extensions import scenario_of
 
 
 def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
-    drawn = [scenario_of(seed) for seed in (*draw_changes.SEEDS[:100], *draw_changes.BRIEF_SEEDS[:20])]
+    drawn = [scenario_of(seed) for seed in (*extensions.CHANGES_SEEDS[:100], *extensions.BRIEF_SEEDS[:20])]
     for each in drawn:
         assert replace(scenarios.parse(tomllib.loads(to_toml(each)), each.path), path=each.path) == each
         assert all(fault.ends_s < each.duration_s for fault in each.faults)

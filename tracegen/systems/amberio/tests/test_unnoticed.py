@@ -8,7 +8,7 @@ from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.search.swarm.hunt import hunt
-from tracegen.search.swarm.patience import EVERY, hanging
+from tracegen.systems.amberio.generator.extensions import HANGING_EVERY, hanging
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.unnoticed import noticed
 
@@ -45,7 +45,7 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
 
 
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
-    seed = EVERY - 1
+    seed = HANGING_EVERY - 1
     assert simulate(hanging(seed), seed, RunPaths(tmp_path / "honest")).problems == []
     found = hunt("part-waits-for-all", [seed], tmp_path)
     assert found.by == ("run",) and "which no fault had hit" in found.why

@@ -78,7 +78,7 @@ def _test_rot(seeds: tuple[int, ...], mutant: str | None, engine: str | None) ->
 
 async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) -> "list[Outcome]":
     from impl.storage.engines import ENGINES
-    from tracegen.systems.amberio.sim.logs import quiet_logs
+    from tracegen.systems.amberio.sim.simulation import quiet_logs
     from tracegen.systems.amberio.targets.crash.run import LOG_TIER, kind_of, try_seed
 
     durable = [*(name for name, kind in ENGINES.items() if kind.is_durable), LOG_TIER]

@@ -1,7 +1,8 @@
 """Crashes the log tier's pager, engine and file log after every call that changes their files.
 
-Each state that `states.py` finds must open without complaint, and hold what one step of the workload left, but no older
-one than was promised. Workloads are also killed and go on, and some recoveries are crashed in their turn.
+Each state that `tracegen/systems/amberio/sim/crash_states.py` finds must open without complaint, and hold what one step
+of the workload left, but no older one than was promised. Workloads are also killed and go on, and some recoveries are
+crashed in their turn.
 """
 
 import random
@@ -17,8 +18,8 @@ from impl.logtier.log.interface import BLIND, Proposal
 from impl.storage.log.engine import Engine, Row, erase
 from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.pager import Image, Layout, Pager, Record
-from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
-from tracegen.systems.amberio.targets.crash.states import crashes
+from tracegen.systems.amberio.sim.crash_states import crashes
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 STEPS: Final = 14
 RECOVERIES_CRASHED: Final = 0.01

@@ -11,9 +11,9 @@ from random import Random
 from typing import Final
 
 from impl.storage.log.files import RealFiles
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.recorder import MARK
 from tracegen.systems.amberio.targets.crash.log_engine import FAILURES, Subject
-from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
-from tracegen.systems.amberio.targets.crash.recorder import MARK
 
 DIRECTORY: Final = "hot"
 """Which the files create themselves."""

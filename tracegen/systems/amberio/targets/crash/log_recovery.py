@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from impl.storage.log.pager import Compensation, End, Layout, Pager, Record, Update
-from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 PAGES: Final = (1, 2, 3)
 STEPS: Final = 60

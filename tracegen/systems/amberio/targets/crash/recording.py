@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from tracegen.backends.disk.passthrough import Passthrough, serve, unmount
-from tracegen.systems.amberio.targets.crash.recorder import FAIL_SYNC, MARK, Recorder
+from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK, Recorder
 
 
 class Recording(Passthrough):

@@ -13,12 +13,12 @@ import msgspec
 
 from tracegen.backends.disk.power import MountedDisk
 from tracegen.mutants.process import call_with, mutants_here
-from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.crash_states import Crash, crashes, describe
+from tracegen.systems.amberio.sim.recorder import Operation
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.crash import log_files
 from tracegen.systems.amberio.targets.crash.check import faults
 from tracegen.systems.amberio.targets.crash.log_engine import SUBJECTS, Subject
-from tracegen.systems.amberio.targets.crash.recorder import Operation
-from tracegen.systems.amberio.targets.crash.states import Crash, crashes, describe
 from tracegen.systems.amberio.targets.crash.witness import Witness
 from tracegen.systems.amberio.targets.crash.workload import Workload, make_old
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from impl.model import UNPROMISED, Register
 from impl.storage.uses import Part
-from tracegen.systems.amberio.targets.crash.recorder import FAIL_SYNC, MARK
+from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK
 
 
 @dataclass

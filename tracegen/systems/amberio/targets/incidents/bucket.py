@@ -10,7 +10,7 @@ from itertools import count
 from typing import Final
 
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.drills.drill import xml
+from tracegen.systems.amberio.features.workload import xml
 from tracegen.systems.amberio.targets.incidents.site import LARGE, Site, expect, versioning
 from tracegen.systems.amberio.targets.incidents.version import (
     CHECKSUM,

@@ -20,7 +20,7 @@ from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.scenario import ClusterShape
-from tracegen.systems.amberio.drills.drill import xml
+from tracegen.systems.amberio.features.workload import xml
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
@@ -185,7 +185,7 @@ class Site:
             raise Broken(f"{node} starts, and should say `{reason}`")
 
     async def change(self, script: str) -> None:
-        """Follow steps of `systems/amberio/drills/operators.py`."""
+        """Follow steps of `tracegen/systems/amberio/operators.py`."""
         for step in script.split(";"):
             try:
                 async with asyncio.timeout(TIMEOUT_S):

@@ -19,7 +19,7 @@ from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
 from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.log_tier.world import NODES, World
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"

@@ -16,8 +16,8 @@ from impl.logtier.trace import Trace
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.systems.amberio.sim.archive import Faults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
-from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
-from tracegen.systems.amberio.targets.log_tier.shared_log import Link, SharedLog
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.shared_log import Link, SharedLog
 from tracegen.systems.amberio.targets.log_tier.truth import Truth
 
 NODES: Final = ("n1", "n2", "n3")

@@ -17,9 +17,9 @@ from impl.storage.sqlite.database import WAL_PAGES_MAX
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
 from tracegen.backends.sim.vfs import SimDisk
+from tracegen.systems.amberio.sim.audits.queries import QueryAudit
+from tracegen.systems.amberio.sim.environment import TOTAL_BYTES
 from tracegen.systems.amberio.sim.inside import Row
-from tracegen.systems.amberio.sim.query_audit import QueryAudit
-from tracegen.systems.amberio.sim.space import TOTAL_BYTES
 from tracegen.systems.amberio.targets.store.machine import Process
 from tracegen.systems.amberio.targets.store.model import PATHS, TIERED, Floor
 

@@ -23,7 +23,7 @@ from impl.storage.reserve import Reserve, Room
 from impl.storage.store import RegisterStore
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
-from tracegen.systems.amberio.sim.space import SimSpace
+from tracegen.systems.amberio.sim.environment import SimSpace
 from tracegen.systems.amberio.targets.store.model import TIERED, Model
 from tracegen.systems.amberio.targets.store.trace import Trace
 

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop, no_collection
-from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
 from tracegen.systems.amberio.targets.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
 from tracegen.systems.amberio.targets.store.machine import Killed, Machine

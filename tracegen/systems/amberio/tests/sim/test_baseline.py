@@ -16,19 +16,19 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.runner.checking import verify
 from tracegen.search.guide.coverage import describe, never_reached
-from tracegen.search.swarm import draw_changes, draw_codes, draw_glitches
 from tracegen.search.swarm.pool import try_seeds
 from tracegen.search.swarm.trial import try_seed
+from tracegen.systems.amberio.generator import extensions
 
 SEEDS: Final = range(1, 201)
 JUDGED_EVERY: Final = 50
 """TLC judges one in this many runs, too."""
 KINDS: Final = {
     "faults": (range(201, 401), 12),
-    "membership": (draw_changes.SEEDS[:40], 2),
-    "brief-membership": (draw_changes.BRIEF_SEEDS[:40], 3),
-    "erasure-codes": (draw_codes.SEEDS[:40], 3),
-    "glitches": (draw_glitches.SEEDS[201:401], 4),
+    "membership": (extensions.CHANGES_SEEDS[:40], 2),
+    "brief-membership": (extensions.BRIEF_SEEDS[:40], 3),
+    "erasure-codes": (extensions.CODE_SEEDS[:40], 3),
+    "glitches": (extensions.GLITCH_SEEDS[201:401], 4),
 }
 """The seeds of each kind of simulated cluster, and how many of them the gate draws."""
 ALWAYS_ADEQUATE: Final = {name for name in scenarios.names() if name.startswith(("glitches-", "stripes-"))}

@@ -13,11 +13,11 @@ from impl.storage.engines import ENGINES
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.systems.amberio.sim.logs import quiet_logs
-from tracegen.systems.amberio.targets.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
+from tracegen.systems.amberio.sim.crash_states import crashes
+from tracegen.systems.amberio.sim.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.crash.rot import run as rot
 from tracegen.systems.amberio.targets.crash.run import LOG_TIER, Outcome, recorded_disk, try_seed
-from tracegen.systems.amberio.targets.crash.states import crashes
 
 OLD, NEW = b"old" * 400, b"new" * 400
 FILE, TEMPORARY = 1, 2

@@ -10,9 +10,9 @@ from typing import Final
 import pytest
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.search.swarm.draw import draw
-from tracegen.search.swarm.draw_glitches import SEEDS as GLITCHES
-from tracegen.search.swarm.draw_glitches import draw_with_glitches
+from tracegen.systems.amberio.generator.base import draw
+from tracegen.systems.amberio.generator.extensions import GLITCH_SEEDS as GLITCHES
+from tracegen.systems.amberio.generator.extensions import draw_with_glitches
 from tracegen.systems.amberio.sim.session import simulate
 
 pytestmark = pytest.mark.gate

@@ -13,8 +13,8 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
 from tracegen.core.schedule import plan
 from tracegen.core.writing import to_toml
-from tracegen.search.swarm import draw_archive, draw_rare
-from tracegen.search.swarm.draw import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
+from tracegen.systems.amberio.generator import base
+from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
 from tracegen.systems.amberio.operations import KINDS
 
 SEEDS = st.integers(0, 2**32)
@@ -76,16 +76,16 @@ def test_parts_are_damaged_only_where_there_are_two_copies_of_them(nemesis: str)
 @given(SEEDS)
 def test_an_archive_changes_nothing_else_and_its_faults_are_ones_that_a_file_could_hold(seed: int) -> None:
     """Except for the longer runs that some archives have."""
-    was, was_long = draw_archive.SHARE, draw_rare.LONG_SHARE
+    was, was_long = base.ARCHIVE_SHARE, base.LONG_SHARE
     try:
-        draw_rare.LONG_SHARE = 0.0  # type: ignore[misc]  # as below
-        draw_archive.SHARE = 0.0  # type: ignore[misc]  # a constant, of all but this test
+        base.LONG_SHARE = 0.0  # type: ignore[misc]  # as below
+        base.ARCHIVE_SHARE = 0.0  # type: ignore[misc]  # a constant, of all but this test
         without = draw(seed)
-        draw_archive.SHARE = 1.0  # type: ignore[misc]
+        base.ARCHIVE_SHARE = 1.0  # type: ignore[misc]
         drawn = draw(seed)
     finally:
-        draw_archive.SHARE = was  # type: ignore[misc]
-        draw_rare.LONG_SHARE = was_long  # type: ignore[misc]
+        base.ARCHIVE_SHARE = was  # type: ignore[misc]
+        base.LONG_SHARE = was_long  # type: ignore[misc]
     read = scenarios.parse(tomllib.loads(to_toml(drawn)), Path("drawn.toml"))
     assert dataclasses.replace(read, path=drawn.path) == drawn
     others = tuple(fault for fault in drawn.faults if fault.nemesis not in ARCHIVE_NEMESES)
@@ -112,6 +112,6 @@ def test_a_thousand_seeds_draw_everything_there_is() -> None:
         for fault in one.faults
         if one.workload.sizes[-1].max_bytes > 65_536
     ), "a whole cluster loses its power, with bodies of all sizes"
-    assert {one.workload.parts_max for one in drawn} == set(draw_rare.PARTS_MAX)
+    assert {one.workload.parts_max for one in drawn} == set(base.PARTS_MAX)
     assert {one.cluster.slots for one in drawn} == {0, 1}
     assert any(one.workload.repeat_share and one.cluster.slots for one in drawn)

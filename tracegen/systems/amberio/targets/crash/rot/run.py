@@ -10,7 +10,7 @@ import msgspec
 
 from impl.storage.layout import DATABASE
 from tracegen.mutants.process import call_with, mutants_here
-from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.crash.archive import faults_after_damage
 from tracegen.systems.amberio.targets.crash.rot.check import fault
 from tracegen.systems.amberio.targets.crash.rot.contents import fill

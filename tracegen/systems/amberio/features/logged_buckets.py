@@ -1,0 +1,207 @@
+"""Logged buckets beside ordinary ones: S3 clients write them, and read their present and their past.
+
+Each story is the only writer of its keys, so it knows what they held at every sequence number that it was told. It ends
+at the first write whose outcome is unknown.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.features.workload import NO_RESPONSE, FeatureWorkload, xml
+from tracegen.systems.amberio.workload.existing import STATE
+from tracegen.systems.amberio.workload.native import BLOBS
+from tracegen.systems.amberio.workload.shapes import header
+
+PLAIN: Final = "logged"
+VERSIONED: Final = "logged-versions"
+ORDINARY: Final = ("local", "loose")
+"""Buckets of registers, whose names sort before and after those of the logged ones."""
+RETENTION_S: Final = 8.0
+WRITES: Final = 6
+LARGE_BYTES: Final = 70_000
+"""Too large for a head, so that the body goes through the log in parts."""
+KEYS: Final = ("a", "b", "b/c")
+MARK: Final = b"~logged~"
+"""What the bodies of logged objects begin with."""
+_LOCKED: Final = {"x-amz-bucket-object-lock-enabled": "true"}
+
+Bodies = Mapping[str, bytes | None]
+"""The body of each path that was written; None if it is deleted."""
+
+
+class _Past(NamedTuple):
+    """What the keys of a story held at a sequence number, which it was told at this time."""
+
+    seq: int
+    bodies: Bodies
+    told_ms: int
+
+
+class LoggedBucketsWorkload(FeatureWorkload):
+    """The log must decide PLAIN and VERSIONED, and keep their past for RETENTION_S. The nodes' clocks must be right."""
+
+    async def prepare(self) -> None:
+        """See `FeatureWorkload`."""
+        self._answered = 0
+        self._final: dict[str, bytes | None] = {}
+        self._unknown: set[str] = set()
+        for bucket in (PLAIN, *ORDINARY):
+            await self.configure(f"/{bucket}")
+        await self.configure(f"/{VERSIONED}", headers=_LOCKED)
+        for path in (f"{bucket}/{key}" for bucket in ORDINARY for key in KEYS):
+            await self.configure(f"/{path}", path)
+            self._final[path] = path.encode()
+
+    async def story(self, number: int) -> None:
+        """See `FeatureWorkload`."""
+        folder = f"{self.rng.choice((PLAIN, VERSIONED))}/{number}/"
+        history: list[_Past] = []
+        for _ in range(WRITES):
+            path, bodies = folder + self.rng.choice(KEYS), history[-1].bodies if history else {}
+            if (past := await self._write(path, bodies)) is None:
+                self._unknown.add(path)
+                return
+            history.append(past)
+            self._final |= past.bodies
+            await self._read_natively(path, past.bodies[path])
+            await self._look(folder, past, is_present=True)
+            await self._look(folder, self.rng.choice(history), is_present=False)
+        await self._try_what_must_fail(folder, history[-1])
+
+    async def outstanding(self) -> list[str]:
+        """All that was acknowledged is listed."""
+        if not await self._check_lists():
+            return ["the native API does not list the logged buckets"]
+        return [] if self._answered else ["no write to a logged bucket was acknowledged"]
+
+    # -- writing
+
+    async def _write(self, path: str, bodies: Bodies) -> _Past | None:
+        """Write or delete an object; None if the outcome is unknown."""
+        owed, kind = self._answered, self.rng.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
+        body: bytes | None = None
+        if kind == "delete":
+            response = await self.ask("DELETE", f"/{path}")
+        else:
+            body = MARK + self.rng.randbytes(LARGE_BYTES if kind == "large" else 20)
+            absent = {"if-none-match": "*"} if bodies.get(path) is None else {}
+            response = await (
+                self._upload(path, body) if kind == "upload" else self.ask("PUT", f"/{path}", body, absent)
+            )
+        if response.status >= 500:
+            return None
+        seq = int(header(response, b"x-amberio-seq") or -1)
+        is_new = body is not None or bodies.get(path) is not None
+        if response.status not in (200, 204) or seq < owed + is_new:
+            self.wrong.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(response)}")
+            return None
+        self._answered = max(seq, self._answered)
+        return _Past(seq, {**bodies, path: body}, self.now_ms())
+
+    async def _upload(self, path: str, body: bytes) -> Response:
+        """The answer to the last request of an upload in two parts, or to the first one that failed."""
+        response = await self.ask("POST", f"/{path}?uploads")
+        if response.status != 200:
+            return response
+        target, parts = f"/{path}?uploadId={_texts(response, 'UploadId')[0]}", ""
+        for number, piece in enumerate((body[:10], body[10:]), start=1):
+            if (response := await self.ask("PUT", f"{target}&partNumber={number}", piece)).status != 200:
+                return response
+            parts += xml(Part=xml(PartNumber=number, ETag=header(response, b"etag")))
+        response = await self.ask("POST", target, xml(CompleteMultipartUpload=parts))
+        return NO_RESPONSE if response.status == 200 and b"<Error>" in response.body else response
+
+    async def _try_what_must_fail(self, folder: str, now: _Past) -> None:
+        path, body = self.rng.choice(sorted(now.bodies.items()))
+        await self._expect("GET", f"/{path}", {"x-amberio-at-seq": str(now.seq + 10**6)}, 400)
+        await self._expect("POST", f"{STATE}/restore/{path}", {}, 404 if body is None else 200)
+        await self._expect("POST", f"{STATE}/restore/{folder}never", {}, 404)
+        if body is not None:
+            await self._expect("PUT", f"/{path}", {"if-none-match": "*"}, 412)
+        if folder.startswith(f"{VERSIONED}/"):
+            held = await self.ask("PUT", f"/{folder}held", "", {"x-amz-object-lock-legal-hold": "ON"})
+            if held.status == 200:
+                await self._expect("DELETE", f"/{folder}held?versionId={header(held, b'x-amz-version-id')}", {}, 403)
+
+    # -- reading
+
+    async def _look(self, folder: str, past: _Past, *, is_present: bool) -> None:
+        """Read an object, and list the folder. Only a follower needs to be told how recent the present is."""
+        when = {"x-amberio-min-seq" if is_present else "x-amberio-at-seq": str(past.seq)}
+        path = folder + self.rng.choice(KEYS)
+        body = past.bodies.get(path)
+        start = self.rng.randrange(len(body or b" "))
+        response = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
+        listed = await self._list(folder, when)
+        if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
+            return  # it may have expired
+        if response.status < 500 and not _is(response, body and body[start:]):
+            self.wrong.append(f"{path} is read with {when} as {_told(response)}, and was {body!r:.40}")
+        if listed not in (None, wanted := sorted(path for path, body in past.bodies.items() if body is not None)):
+            self.wrong.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
+
+    async def _read_natively(self, path: str, body: bytes | None) -> None:
+        """There, even a follower asks the log."""
+        response = await self.ask("GET", f"{BLOBS}/{path}")
+        is_right = response.status in (404, 410) if body is None else (response.status, response.body) == (200, body)
+        if response.status < 500 and not is_right:
+            self.wrong.append(f"{path} is read by the native API as {_told(response)}, and is {body!r:.40}")
+
+    async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
+        """The paths in a folder, by pages; None without an answer."""
+        bucket, _, prefix = folder.partition("/")
+        keys: list[str] = []
+        for _ in range(len(KEYS) + 1):
+            query = f"prefix={prefix}&max-keys={self.rng.randint(1, 3)}&marker={keys[-1] if keys else ''}"
+            if (response := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
+                return None
+            keys += _texts(response, "Key")
+            if _texts(response, "IsTruncated") != ["true"]:
+                break
+        return [f"{bucket}/{key}" for key in keys]
+
+    async def _check_lists(self) -> bool:
+        """A list across buckets merges both kinds, with or without deleted paths. False without an answer."""
+        known = {path: body for path, body in self._final.items() if path not in self._unknown}
+        live, marked = await self._native_list(include_deleted=False), await self._native_list(include_deleted=True)
+        if live is None or marked is None:
+            return False
+        wanted = sorted(path for path, body in known.items() if body is not None)
+        if [path for path in live if path in known] != wanted:
+            self.wrong.append(f"logged and ordinary buckets hold {wanted}, and are listed as {live}")
+        wanted = sorted(path for path in known if path.startswith(VERSIONED) or path in wanted)
+        if [path for path in marked if path in wanted] != wanted:
+            self.wrong.append(f"with delete markers, these buckets hold {wanted}, and are listed as {marked}")
+        return True
+
+    async def _native_list(self, include_deleted: bool) -> list[str] | None:
+        """The paths of all buckets of this drill, by pages; None without an answer."""
+        paths: list[str] = []
+        cursor: str | None = ""
+        while cursor is not None and len(paths) == len(set(paths)):
+            query = f"prefix=lo&limit={self.rng.choice((1, 2, 7))}&include_deleted={str(include_deleted).lower()}"
+            if (response := await self.ask("GET", f"{BLOBS}?{query}{cursor and f'&cursor={cursor}'}")).status != 200:
+                return None
+            page = msgspec.json.decode(response.body)
+            paths, cursor = paths + [item["path"] for item in page["items"]], page["next_cursor"]
+        return paths
+
+    async def _expect(self, method: str, target: str, headers: Mapping[str, str], status: int) -> None:
+        if status != (response := await self.ask(method, target, "", headers)).status < 500:
+            self.wrong.append(f"{method} {target} with {headers} is answered with {_told(response)}, not {status}")
+
+
+def _is(answer: Response, content: bytes | None) -> bool:
+    return answer.status == 404 if content is None else (answer.status, answer.body) == (206, content)
+
+
+def _texts(answer: Response, element: str) -> list[str]:
+    return re.findall(f"<{element}>(.*?)</{element}>", answer.body.decode())
+
+
+def _told(answer: Response) -> str:
+    return f"{answer.status} {answer.body[:200]!r}"

@@ -1,0 +1,99 @@
+"""What all drills share: a few clients that repeat one story, each request at a node chosen by chance."""
+
+import asyncio
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from itertools import count
+from typing import ClassVar, Final
+
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import ModeRule
+from tracegen.core.cluster import Cluster, Response
+from tracegen.core.errors import HarnessError, Lost, NotSent
+
+CLIENTS: Final = 3
+DEADLINE_S: Final = 0.4
+PAUSE_S: Final = 0.05
+TIMEOUT_S: Final = 30
+"""How long the cluster has for what is left to do once all faults are healed."""
+FINDINGS_MAX: Final = 10
+DAY_S: Final = 0.4
+"""The length of a day for lifecycle rules."""
+NO_RESPONSE: Final = Response(503, {}, b"")
+
+
+class FeatureWorkload(ABC):
+    """`now_ms` is the true time. Stories add to `wrong` what must never happen."""
+
+    archive_rules: ClassVar[tuple[ModeRule, ...]] = ()
+    """For its own buckets, beside those of the scenario."""
+
+    def __init__(self, cluster: Cluster, seed: str, now_ms: Callable[[], int]) -> None:
+        self.rng = random.Random(f"{seed}/drill")
+        self.now_ms = now_ms
+        self.wrong: list[str] = []
+        self._cluster = cluster
+        self._numbers = count()
+        self._clients: list[asyncio.Task[None]] = []
+        self._is_over = False
+
+    def existing(self) -> Sequence[Existing]:
+        """What the archive holds from before the cluster."""
+        return ()
+
+    @abstractmethod
+    async def prepare(self) -> None:
+        """Create the buckets."""
+
+    @abstractmethod
+    async def story(self, number: int) -> None:
+        """Send some requests, and judge the answers."""
+
+    @abstractmethod
+    async def outstanding(self) -> list[str]:
+        """What must be done in the end, and is not yet."""
+
+    async def begin(self) -> None:
+        """Start the clients, before any fault."""
+        await self.prepare()
+        self._clients = [asyncio.create_task(self._client()) for _ in range(CLIENTS)]
+
+    async def end(self) -> list[str]:
+        """Stop them, once all faults are healed. Returns one line for each finding."""
+        self._is_over = True
+        await asyncio.gather(*self._clients)
+        for _ in range(TIMEOUT_S):
+            if self.wrong or not await self.outstanding():
+                return self.wrong[:FINDINGS_MAX]
+            await asyncio.sleep(1)
+        return [f"after {TIMEOUT_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
+
+    async def ask(
+        self, method: str, target: str, body: str | bytes = "", headers: Mapping[str, str] | None = None
+    ) -> Response:
+        """The answer, or NO_RESPONSE."""
+        content = body.encode() if isinstance(body, str) else body
+        try:
+            with closing(self._cluster.connection(self.rng.choice(self._cluster.nodes))) as connection:
+                return await connection.request(method, target, [*(headers or {}).items()], content, DEADLINE_S)
+        except (Lost, NotSent):
+            return NO_RESPONSE
+
+    async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
+        """Create or configure a bucket. Raises HarnessError."""
+        for _ in range(TIMEOUT_S):
+            if (response := await self.ask("PUT", target, body, headers)).status == 200:
+                return
+        raise HarnessError(f"PUT {target} is answered with {response.status}: {response.body[:300]!r}")
+
+    async def _client(self) -> None:
+        while not self._is_over and not self.wrong:
+            await self.story(next(self._numbers))
+            await asyncio.sleep(PAUSE_S)
+
+
+def xml(**elements: object) -> str:
+    """Elements with this content, one after the other."""
+    return "".join(f"<{name}>{content}</{name}>" for name, content in elements.items())

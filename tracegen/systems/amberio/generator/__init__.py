@@ -1,0 +1,1 @@
+"""Generates scenarios from seeds: a `base` scenario, `extensions` of it, and `variations` for guided search."""

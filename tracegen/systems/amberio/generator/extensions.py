@@ -1,0 +1,234 @@
+"""The generators of the simulator's cluster targets (`targets/table.py`): each maps a seed to a scenario. Pure."""
+
+import random
+from dataclasses import replace
+from functools import cache
+from itertools import count
+from typing import Final
+
+from tracegen.core import scenario as scenarios
+from tracegen.core.fault_spec import LOSES_COPIES, FaultSpec
+from tracegen.core.scenario import SCENARIOS, ClusterShape, Scenario, SizeRange, load
+from tracegen.systems.amberio.codes import shape_of
+from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw
+
+# -- changes of membership
+# A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is
+# always a quorum to come back to: a node is declared dead, or the factor changed, only in runs that lose no copies.
+
+CHANGES_SEEDS: Final = range(1_000_000, 2_000_000)
+BRIEF_SEEDS: Final = range(3_000_000, 4_000_000)
+BRIEF_S: Final = 3.0
+BRIEF_LONGER_S: Final = 1.0
+LONGER_S: Final = 4.0
+"""A move takes two seconds at least, as it outwaits read leases."""
+LARGE: Final = 16
+LARGE_SHARE: Final = 0.04
+"""The share of these seeds whose cluster grows to LARGE nodes. Each costs as much as five others."""
+LARGE_GRACE_S: Final = 0.1
+"""The least grace period there: a node collects a part only if it can list the uploads of all nodes in half of it."""
+SLOTS: Final = (2, 4, 8)
+PAUSE_S: Final = (0.0, 0.6, 1.5, 3.0, 3.0)
+FACTOR_MAX: Final = 5
+STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pause")
+
+
+def with_changes(seed: int, scenario: Scenario) -> Scenario:
+    """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
+    rng = random.Random(f"{seed}/swarm/changes")
+    nodes = LARGE if rng.random() < LARGE_SHARE else scenario.cluster.nodes + rng.randint(1, 2)
+    return _with_operators(rng, scenario, nodes, LONGER_S)
+
+
+def brief(seed: int) -> Scenario:
+    """A short scenario on three nodes at most and a spare one, without an archive.
+
+    It costs about half as much, and a larger share of its operations and faults meet a move.
+    """
+    drawn = (draw(seed + turn * len(BRIEF_SEEDS)) for turn in count())
+    scenario = next(each for each in drawn if _is_small(each))
+    scenario = replace(scenario, name=f"swarm-{seed}", says=f"What seed {seed} draws.", seed=seed)
+    return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
+
+
+def _is_small(scenario: Scenario) -> bool:
+    return scenario.cluster.nodes <= 3 and scenario.duration_s <= BRIEF_S and not scenario.archive.is_there
+
+
+def _with_operators(rng: random.Random, scenario: Scenario, nodes: int, longer_s: float) -> Scenario:
+    before, load = scenario.cluster, scenario.workload
+    shape = replace(before, nodes=nodes, spares=nodes - before.nodes, slots=before.slots or rng.choice(SLOTS))
+    if nodes == LARGE and shape.parts_grace_s:
+        shape = replace(shape, parts_grace_s=max(shape.parts_grace_s, LARGE_GRACE_S))
+    duration_s = round(scenario.duration_s + longer_s, 2)
+    is_safe = {*LOSES_COPIES, "disk_restored"}.isdisjoint(fault.nemesis for fault in scenario.faults)
+    slower, later_s = duration_s / scenario.duration_s, round(rng.uniform(0, longer_s / 2), 2)
+    return replace(
+        scenario,
+        duration_s=duration_s,
+        cluster=replace(shape, changes="; ".join(_script(rng, shape, duration_s, is_safe))),
+        workload=replace(
+            load,
+            think_ms=round((load.think_ms + RESPONSE_MS) * slower - RESPONSE_MS, 1),
+            rate_per_s=round(load.rate_per_s / slower, 1),
+        ),
+        faults=tuple(replace(fault, at_s=round(fault.at_s + later_s, 2)) for fault in scenario.faults),
+    )
+
+
+def _script(rng: random.Random, shape: ClusterShape, duration_s: float, is_safe: bool) -> list[str]:
+    """Steps that the cluster has no reason to refuse."""
+    active, factor = list(shape.founders), shape.factor
+    may_die = is_safe and shape.min_write_replicas < shape.factor
+    at_s = round(rng.uniform(0.0, 1.0), 2)
+    steps = [f"sleep {at_s}"]
+    first = ("add",) if shape.nodes == LARGE else ("add", "swap", "swap")
+    while at_s < duration_s - 1:
+        out = [node for node in shape.node_ids if node not in active]
+        coming = out if shape.nodes == LARGE else rng.sample(out, min(len(out), rng.randint(1, 2)))
+        going = rng.sample(active, min(len(active), rng.randint(1, max(2, len(active) // 2))))
+        match rng.choice(STEPS if steps[1:] else first):
+            case "add" if coming:
+                step, active = f"add {' '.join(coming)}", active + coming
+            case "swap" if coming:
+                step = rng.choice(("add {1}, remove {0}", "replace {0} {1}")).format(going[0], coming[0])
+                active = [*_without(active, going[:1]), coming[0]]
+            case "remove" if len(active) - len(going) >= factor:
+                step, active = f"remove {' '.join(going)}", _without(active, going)
+            case "dead" if may_die and len(active) > factor:
+                step, active, may_die = f"dead {going[0]}", _without(active, going[:1]), False
+            case "factor" if is_safe and len(active) >= 3 and shape.factor > 1:
+                factor = rng.randint(3, min(FACTOR_MAX, len(active)))
+                step = f"factor {factor}"
+            case "pause":
+                step = "pause; sleep 0.3; resume"
+            case _:
+                step = f"weight {going[0]} {rng.choice((0.2, 5))}"
+        pause_s = rng.choice(PAUSE_S)
+        steps += [step, f"sleep {pause_s}"]
+        at_s += pause_s + 0.2
+    return steps
+
+
+def _without(nodes: list[str], going: list[str]) -> list[str]:
+    return [node for node in nodes if node not in going]
+
+
+# -- erasure codes
+# A stripe that has just been acknowledged tolerates one loss, so at most one fault destroys copies. Some clusters
+# change their code as nodes restart, and some their membership.
+
+CODE_SEEDS: Final = range(2_000_000, 3_000_000)
+CODES: Final = {"rs 2+1": 5, "rs 2+2": 4, "rs 3+2": 3, "rs 4+2": 4, "lrc 4+2+1": 2, "rs 6+3": 1, "replication 2": 1}
+"""The weight of each; wide ones cost more."""
+SIZES: Final = (SizeRange(1, 16, 2000), SizeRange(3, 66_000, 140_000))
+SLOWER: Final = 3
+GRACE_S: Final = (0.1, 0.5, 2.0)
+CHANGES_SHARE: Final = 0.25
+CONVERTS_SHARE: Final = 0.3
+
+
+def with_a_code(seed: int, scenario: Scenario) -> Scenario:
+    """The same scenario on enough nodes for a code, with healing and without eviction."""
+    rng, before, load = random.Random(f"{seed}/swarm/codes"), scenario.cluster, scenario.workload
+    (code,) = rng.choices(list(CODES), list(CODES.values()))
+    shape = shape_of(code)
+    assert shape is not None
+    nodes = max(before.nodes, 3, rng.choice((shape.width, shape.width + 1, -(-shape.width // shape.tolerance))))
+    has_uploads = any(kind.startswith("multipart") for kind in load.mix)
+    cluster = replace(
+        before,
+        nodes=nodes,
+        racks=before.racks if nodes == before.nodes else 0,
+        slots=before.slots or 8,
+        heal_every_s=before.heal_every_s or 1.0,
+        parts_grace_s=0.0 if has_uploads else rng.choice(GRACE_S),
+        code=code,
+    )
+    losses = [fault for fault in scenario.faults if fault.nemesis in (*LOSES_COPIES, "disk_restored")]
+    coded = replace(
+        scenario,
+        cluster=cluster,
+        workload=replace(
+            load,
+            sizes=SIZES,
+            think_ms=round((load.think_ms + 20) * SLOWER * nodes / before.nodes, 1),
+            rate_per_s=round(load.rate_per_s / SLOWER, 1),
+        ),
+        faults=(
+            *(fault for fault in scenario.faults if fault not in losses),
+            *(replace(each, times=1) for each in losses[:1]),
+        ),
+        archive=replace(scenario.archive, evict_above_bytes=0),
+    )
+    if rng.random() < CONVERTS_SHARE and not losses:
+        return replace(coded, cluster=replace(cluster, code=rng.choice(("none", "rs 2+1")), later_code=code))
+    return with_changes(seed, coded) if rng.random() < CHANGES_SHARE and not losses else coded
+
+
+# -- glitches
+
+GLITCH_SEEDS: Final = range(4_000_000, 5_000_000)
+PERIODS_S: Final = (0.3, 1.0, 3.0)
+LONGEST_MS: Final = (100.0, 500.0, 1500.0)
+
+
+def draw_with_glitches(seed: int) -> Scenario:
+    """A quarter of these change their membership, and a quarter have an erasure code."""
+    rng, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
+    if extend := rng.choice((None, None, with_changes, with_a_code)):
+        scenario = extend(seed, scenario)
+    period_s, delay_ms = rng.choice(PERIODS_S), rng.choice(LONGEST_MS)
+    glitches = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
+    # whether an old copy of a disk is noticed depends on what has got through
+    others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
+    return replace(scenario, faults=(*others, glitches))
+
+
+# -- written scenarios, for which the seed decides only limits, timing and what clients do
+
+HANGING_EVERY: Final = 20
+"""One in this many seeds."""
+
+
+def asks_for_patience(seed: int) -> bool:
+    """Is this one of these seeds?"""
+    return seed % HANGING_EVERY == HANGING_EVERY - 1
+
+
+def hanging(seed: int) -> Scenario:
+    """The scenario minority-hangs for this seed, shorter and with smaller bodies, as simulated time is exact."""
+    usual = scenarios.find("minority-hangs")
+    load = replace(usual.workload, sizes=usual.workload.sizes[:2], wait_max_s=1.0)
+    faults = (replace(usual.faults[0], at_s=0.3, for_s=2.0),)
+    return replace(usual, name=f"swarm-{seed}", seed=seed, duration_s=2.5, workload=load, faults=faults)
+
+
+GROUP: Final = "corners"
+CORNER_EVERY: Final = 3
+"""One in this many seeds."""
+
+
+@cache
+def corners() -> tuple[Scenario, ...]:
+    """The scenarios of the group, by name."""
+    return tuple(
+        each
+        for each in map(load, sorted(SCENARIOS.glob("*/*.toml"), key=lambda file: file.name))
+        if each.group == GROUP
+    )
+
+
+def scenario_of(seed: int) -> Scenario:
+    """The scenario that the swarm simulates with this seed."""
+    if seed in GLITCH_SEEDS:
+        return draw_with_glitches(seed)
+    if seed in CHANGES_SEEDS:
+        return with_changes(seed, draw(seed))
+    if seed in BRIEF_SEEDS:
+        return brief(seed)
+    if seed in CODE_SEEDS:
+        return with_a_code(seed, draw(seed))
+    if seed % CORNER_EVERY == 0:
+        return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
+    return hanging(seed) if asks_for_patience(seed) else draw(seed)

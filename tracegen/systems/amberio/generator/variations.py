@@ -1,0 +1,157 @@
+"""Variations of a drawn scenario: more of one thing, less of another. Pure.
+
+A correct server must survive every result, as with newly drawn scenarios, so the rules of
+`tracegen/systems/amberio/generator/base.py` apply here too. A variation keeps roughly the scenario's length, so that
+all seeds cost about the same.
+"""
+
+import random
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+from tracegen.core.fault_spec import ARCHIVE_NEMESES, FaultSpec
+from tracegen.core.scenario import ClusterShape, Scenario
+from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, draw_archive_fault, draw_fault, may_both_be
+from tracegen.systems.amberio.operations import KINDS_OF
+
+TRIES: Final = 12
+FAULTS_MAX: Final = 6
+KEYS_MAX: Final = 40
+KINDS_BOOSTED: Final = 3
+
+Variation = Callable[[random.Random, Scenario, Scenario], Scenario]
+"""Makes a variation of the first scenario, which may take elements from the second."""
+
+
+def same_again(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Change only the run's seed, and so its latencies and interleavings."""
+    return scenario
+
+
+def more_of_a_fault(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Add a fault, of a kind that the scenario has or of any other."""
+    able = _able(scenario)
+    kinds = [fault.nemesis for fault in scenario.faults if fault.nemesis in able] if rng.random() < 0.6 else able
+    if len(scenario.faults) >= FAULTS_MAX or not (kinds or able):
+        return scenario
+    return _with_fault(rng, scenario, rng.choice(kinds or able))
+
+
+def other_faults(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Draw all faults again, of kinds that the other scenario has."""
+    able = _able(scenario)
+    kinds = [fault.nemesis for fault in other.faults if fault.nemesis in able] or able
+    varied = replace(scenario, faults=())
+    for _ in range(max(1, len(scenario.faults))):
+        varied = _with_fault(rng, varied, rng.choice(kinds))
+    return varied
+
+
+def other_replicas(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Change the quorums, or take the other scenario's cluster."""
+    if rng.random() < 0.5:
+        return _on(scenario, other.cluster)
+    nodes, factor = scenario.cluster.nodes, rng.randint(1, scenario.cluster.nodes)
+    return _on(scenario, ClusterShape(nodes, factor, rng.randint(factor // 2 + 1, factor)))
+
+
+def more_keys(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """With many keys, the first steps of a register happen often."""
+    load = scenario.workload
+    keys = min(KEYS_MAX, load.keys * rng.randint(2, 6))
+    return _loaded(scenario, keys=keys, hot_share=round(load.hot_share * rng.random(), 2))
+
+
+def fewer_keys(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """With few keys, requested at every node, coordinators compete more often."""
+    keys = max(1, scenario.workload.keys // 3)
+    return _loaded(scenario, keys=keys, hot_keys=min(scenario.workload.hot_keys, keys), roam=1.0)
+
+
+def more_of_some_kinds(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Increase the share of a few kinds of operations, which may be new to the scenario."""
+    mix = dict(scenario.workload.mix)
+    for kind in rng.sample(KINDS_OF[scenario.workload.api], KINDS_BOOSTED):
+        mix[kind] = round(max(mix.get(kind, 0.0), 1.0) * rng.uniform(2.0, 8.0), 1)
+    return _loaded(scenario, mix=mix)
+
+
+def only_some_kinds(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Keep only a few kinds of operations."""
+    able = KINDS_OF[scenario.workload.api]
+    kinds = {"put", *rng.sample(able, rng.randint(1, 5))}
+    return _loaded(scenario, mix={kind: round(rng.uniform(1.0, 6.0), 1) for kind in able if kind in kinds})
+
+
+def load_of_the_other(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Keep the cluster and faults, and take the other scenario's operations."""
+    load = other.workload
+    return _loaded(scenario, api=load.api, versioning=load.versioning, encryption=load.encryption, mix=load.mix)
+
+
+def other_pace(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+    """Change the clients' patience: time-outs, retries, and how often they switch nodes."""
+    return _loaded(
+        scenario,
+        deadline_s=round(rng.uniform(0.1, 2.0), 2),
+        retries=rng.randint(0, 3),
+        roam=round(rng.random(), 2),
+        loop=rng.choice(("open", "closed")),
+    )
+
+
+VARIATIONS: Final[tuple[Variation, ...]] = (
+    same_again,
+    more_of_a_fault,
+    other_faults,
+    other_replicas,
+    more_keys,
+    fewer_keys,
+    more_of_some_kinds,
+    only_some_kinds,
+    load_of_the_other,
+    other_pace,
+)
+
+
+def _loaded(scenario: Scenario, **changed: object) -> Scenario:
+    return replace(scenario, workload=replace(scenario.workload, **changed))  # type: ignore[arg-type]
+
+
+def _able(scenario: Scenario) -> list[str]:
+    """The kinds of faults that this cluster can have and survive (see `tracegen/systems/amberio/generator/base.py`)."""
+    has_parts = any(size.max_bytes > 65_536 for size in scenario.workload.sizes)
+    able = [*OF_NODES, *(OF_LINKS if scenario.cluster.nodes > 1 else ())]
+    able += ARCHIVE_NEMESES if scenario.archive.is_there else ()
+    return able if has_parts and scenario.cluster.factor >= 3 else [kind for kind in able if kind != "bit_rot"]
+
+
+def _with_fault(rng: random.Random, scenario: Scenario, nemesis: str) -> Scenario:
+    for _ in range(TRIES):
+        fault = _draw(rng, scenario, nemesis)
+        if all(may_both_be(fault, known) for known in scenario.faults):
+            return replace(scenario, faults=tuple(sorted((*scenario.faults, fault), key=lambda each: each.at_s)))
+    return scenario
+
+
+def _draw(rng: random.Random, scenario: Scenario, nemesis: str) -> FaultSpec:
+    if nemesis in ARCHIVE_NEMESES:
+        return draw_archive_fault(rng, scenario.cluster, scenario.archive, nemesis, scenario.duration_s)
+    return draw_fault(rng, scenario.cluster, nemesis, scenario.duration_s)
+
+
+def _on(scenario: Scenario, cluster: ClusterShape) -> Scenario:
+    """Move the scenario to another cluster, with those of its faults that fit it."""
+    clients = scenario.cluster.nodes * scenario.workload.clients_per_node
+    varied = _loaded(scenario, clients_per_node=max(1, clients // cluster.nodes))
+    varied = replace(varied, cluster=cluster)
+    able = _able(varied)
+    return replace(varied, faults=tuple(fault for fault in scenario.faults if _fits(fault, cluster, able)))
+
+
+def _fits(fault: FaultSpec, cluster: ClusterShape, able: list[str]) -> bool:
+    hit = set(fault.target.split("+")) if fault.target != "all" else set()
+    if fault.nemesis not in able or not hit <= set(cluster.node_ids):
+        return False
+    return fault.nemesis not in OF_LINKS or len(hit) <= max(1, cluster.nodes // 2)

@@ -1,0 +1,193 @@
+"""Checks the shards on simulated disks against what spec/striping/StripingMC.tla promises.
+
+- When a write is acknowledged, each of its stripes would survive a power cut of all machines, and the loss of any one.
+- No deletion of a shard makes a stripe undecodable that a replica's head names.
+- No node is removed with a shard that no other has.
+- At rest, each named stripe is whole, intact, spread over nodes and racks, and in the code that is configured. Those of
+  unfinished uploads can be read. No other shard is left.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path, PurePath
+
+import msgspec
+
+from impl.bodies import shard
+from impl.model import SYSTEM_START, UPLOAD_PARTS_START, PartRef
+from impl.protocol.membership import Membership
+from tracegen.backends.sim.vfs import SimDisk, is_intact
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.codes import Copy, Shape, shape_of
+from tracegen.systems.amberio.sim.disks import SimDisks
+from tracegen.systems.amberio.sim.inside import Inside
+
+Disks = Mapping[str, SimDisk | SimDisks]
+Named = tuple[int, PartRef]
+"""A stripe, and its slot."""
+
+
+def shard_in(file: str) -> tuple[Named, int] | None:
+    """The stripe and index of the shard in a file; None if it is another kind of file."""
+    *_, slot, folder, name = PurePath(file).parts
+    found = shard.named(name) if folder == "shards" else None
+    return None if found is None else ((int(slot), found[0]), found[1])
+
+
+def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
+    """Are the bytes with this digest stored as a stripe that survives any one loss?
+
+    What a node has deleted on purpose counts, as the object may be gone again. Each disk that was lost makes up for one
+    shard. If shards `may_be_collected` during a write, it need only be decodable.
+    """
+    copies: dict[PartRef, list[Copy]] = defaultdict(list)
+    for node, disk in disks.items():
+        names = {PurePath(file).name for file, _ in disk.files(f"/{digest}.")} | disk.removed
+        for name in sorted(name for name in names if name.startswith(f"{digest}.")):
+            if disk.is_durable(name) and (found := shard.named(name)):
+                copies[found[0]].append((node, found[1]))
+    lost = sum(disk.is_replaced for disk in disks.values())
+    for stripe, held in copies.items():
+        code = shape_of_stripe(stripe)
+        if code.survives(held, 0 if may_be_collected else min(code.tolerance, 1)):
+            return True
+        if lost and len(held) + lost * -(-code.width // len(disks)) > code.k:
+            return True
+    return False
+
+
+def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str) -> Iterator[str]:
+    """A node has just deleted a file."""
+    if (found := shard_in(file)) is None:
+        return
+    (slot, stripe), index = found
+    left = [at for _, at in _copies(disks, f"/{slot}/shards/{shard.stripe_name(stripe)}.").get((slot, stripe), ())]
+    if shape_of_stripe(stripe).is_decodable([*left, index]) and not shape_of_stripe(stripe).is_decodable(left):
+        for path in named_by(insides).get((slot, stripe), ())[:1]:
+            yield f"{node} has deleted the shard {index} of {stripe.digest[:12]}, without which {path} cannot be read"
+
+
+def when_settled(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
+    """A change of membership has just ended."""
+    if not (copies := _copies(disks, "/shards/")) or any(disk.is_replaced for disk in disks.values()):
+        return
+    for (slot, stripe), paths in named_by(insides).items():
+        held = copies.get((slot, stripe), [])
+        kept = {index for node, index in held if node in membership.serving}
+        yield from (f"{node} was removed with the only shard {at} of {paths[0]}" for node, at in held if at not in kept)
+
+
+def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]) -> Iterator[str]:
+    """What keeps the stripes from being as they should. `codes` has each node's; a slot's first replica decides."""
+    named, copies = named_by(insides), _copies(disks, "/shards/")
+    for (slot, stripe), paths in named.items():
+        held, code = copies.get((slot, stripe), []), shape_of_stripe(stripe)
+        racks = Counter(shape.rack_of(node) for node, _ in held)
+        if not code.is_whole(held, shape.nodes):
+            yield f"the stripe {stripe.digest[:12]} of {paths[0]} is not whole: its shards are {held}"
+        elif not shape.nodes % (shape.racks or 1) and max(racks.values()) > -(
+            -code.width // (shape.racks or shape.nodes)
+        ):
+            yield f"the stripe {stripe.digest[:12]} of {paths[0]} is not spread over the racks: its shards are {held}"
+    uploading = {ref for inside in insides for _, _, ref in _refs(inside, of_uploads=True)}
+    decodable = {stripe for (_, stripe), held in copies.items() if shape_of_stripe(stripe).survives(held, 0)}
+    for digest in sorted(ref.digest for ref in uploading if ref.code is not None and ref not in decodable):
+        yield f"an unfinished upload names the stripe {digest[:12]}, which cannot be read"
+    for node, disk in disks.items():
+        unreadable = disk.unreadable
+        for file, content in disk.files("/shards/"):
+            found, name = shard_in(file), PurePath(file).name
+            if found is None or (found[0] not in named and found[0][1] not in uploading):
+                yield f"{node} still has the shard {name[:12]}…{name[-3:]}, which nothing names"
+            elif found[0] in named and (name in unreadable or not is_intact(name, content)):
+                yield f"{node} has no good copy of the shard {found[1]} of {name[:12]}"
+    for path, _, ref in (each for inside in insides for each in _refs(inside)):
+        group = insides[0].running.node.locate(path)[1]
+        wanted = shape_of(codes[group.preferred])
+        if wanted == Shape(1, 0, len(group.nodes) - 1) or path.startswith(SYSTEM_START):
+            wanted = None
+        if (ref.code and shape_of_stripe(ref)) != wanted:
+            yield f"{path} still has the part {ref.digest[:12]} as {ref.code or 'copies'}"
+
+
+def intact_shards(disks: Disks, insides: Iterable[Inside]) -> dict[str, dict[PartRef, list[Copy]]]:
+    """The shards that have the right bytes, by path and stripe."""
+    intact: dict[Named, list[Copy]] = defaultdict(list)
+    for node, disk in disks.items():
+        for file, content in disk.files("/shards/"):
+            if (found := shard_in(file)) and is_intact(PurePath(file).name, content):
+                intact[found[0]].append((node, found[1]))
+    of_paths: dict[str, dict[PartRef, list[Copy]]] = defaultdict(dict)
+    for named, paths in named_by(insides).items():
+        for path in paths:
+            of_paths[path][named[1]] = intact[named]
+    return of_paths
+
+
+def shape_of_stripe(stripe: PartRef) -> Shape:
+    """Its code, in the harness's own terms."""
+    code = shard.code_of(stripe)
+    return Shape(code.k, code.local, code.m)
+
+
+def _copies(disks: Disks, within: str) -> dict[Named, list[Copy]]:
+    copies: dict[Named, list[Copy]] = defaultdict(list)
+    for node, disk in disks.items():
+        for found in filter(None, (shard_in(file) for file, _ in disk.files(within))):
+            copies[found[0]].append((node, found[1]))
+    return copies
+
+
+def _refs(inside: Inside, *, of_uploads: bool = False) -> Iterator[tuple[str, int, PartRef]]:
+    """The parts that a node's heads name, except in slots that have moved away from it."""
+    node = inside.running.node
+    for path, slot, register in (row for row in inside.rows if node.node_id in node.locate(row.path)[1].nodes):
+        if register is not None and register.head is not None and path.startswith(UPLOAD_PARTS_START) == of_uploads:
+            yield from ((path, slot, ref) for version in register.head.versions for ref in version.parts)
+
+
+def named_by(insides: Iterable[Inside]) -> dict[Named, list[str]]:
+    """The paths whose heads name each stripe, on these nodes."""
+    named: dict[Named, list[str]] = defaultdict(list)
+    for path, slot, ref in (each for inside in insides for each in _refs(inside)):
+        if ref.code is not None:
+            named[slot, ref].append(path)
+    return named
+
+
+# -- events against disks: the guards of Striping.tla check only the steps that were traced
+
+
+class _Event(msgspec.Struct):
+    event: str
+    stripe: str
+    index: int = -1
+
+
+def untraced(
+    traces: Path, insides: Mapping[str, Inside], removed: Mapping[str, Iterable[str]], recovered: Collection[str]
+) -> Iterator[str]:
+    """What running nodes have done to stripes without its event. `removed` has the files that each has deleted.
+
+    Nodes that have `recovered` registers may have taken over heads whose stripes were lost.
+    """
+    for node, inside in insides.items():
+        named, shards = named_by([inside]), Counter(filter(None, map(shard_in, removed[node])))
+        events = _events(traces, node) if named or shards else Counter()
+        for stripe, (path, *_) in named.items():
+            for kind in ("PinStripe",) if node in recovered else ("PinStripe", "AdmitStripe", "NameStripe"):
+                if not events[kind, _traced(stripe), -1]:
+                    yield f"{node} has accepted a head of {path}, and its trace has no {kind} of its stripe"
+        for (stripe, index), count in shards.items():
+            if count > sum(events[kind, _traced(stripe), index] for kind in ("CollectShard", "RetireShard")):
+                yield f"{node} has deleted the shard {index} of {stripe[1].digest[:12]}, and its trace does not say so"
+
+
+def _events(traces: Path, node: str) -> Counter[tuple[str, str, int]]:
+    lines = (line for file in traces.glob(f"{node}.*.ndjson") for line in file.read_bytes().splitlines())
+    decode = msgspec.json.Decoder(_Event).decode
+    return Counter(msgspec.structs.astuple(decode(line)) for line in lines if b'"stripe":' in line)
+
+
+def _traced(stripe: Named) -> str:
+    return f"{stripe[0]}/{shard.stripe_name(stripe[1])}"

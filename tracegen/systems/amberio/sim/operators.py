@@ -1,0 +1,224 @@
+"""The operators of a simulated cluster (`tracegen/systems/amberio/operators.py`), who can look into its nodes.
+
+Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
+dropped what has moved. A change that is confirmed must be in the epoch that the answer names. Each epoch must place its
+slots as promised (`tracegen/systems/amberio/sim/audits/membership.py`). There are more steps here:
+
+    emptied n1              it must hold no slot by now
+    only n1 n4              n4 must have the first slots of n1, and no other slot have moved
+    weigh slots             each node's share of the slots must follow its weight
+    refuse nonsense         requests that name no node, or no address, must be refused
+    plan add n4             a dry run must change nothing; the change is then made, and must settle as planned
+
+And these, for runs in which no part is collected, evicted or lost:
+
+    note parts              which parts all replicas of their slots have
+    find parts              all replicas, whichever they are by now, must have those
+    find shards             each shard that was noted with them must be where it was, unless its node has left
+    audit ledger            what the durability ledger counts must be on the disks
+    audit totals            its totals must be those of its entries; nothing may be written meanwhile
+    mend                    a pass of the ledger that mends must leave no object short
+    find copies             all replicas must have a good copy of each object
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from pathlib import PurePath
+from typing import Any, Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.errors import AmberioError
+from impl.node.membership.changes import MembershipChange, PaceChange
+from impl.node.membership.moves import Moves
+from impl.protocol.membership import Membership
+from impl.storage.uses import Part
+from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.operators import AGAIN_S, Operators, Request, Topic
+from tracegen.systems.amberio.sim.audits.membership import (
+    audit_ledger,
+    audit_totals,
+    false_promises,
+    mend,
+    misplaced,
+    missing_copies,
+    moved_needlessly,
+    slot_bytes,
+    unfair_shares,
+    wrong_refusals,
+)
+from tracegen.systems.amberio.sim.node import SimNode
+
+OUT_AFTER_S: Final = 2.0
+
+Result = TypeVar("Result")
+
+
+class SimOperators(Operators):
+    """See `Operators`."""
+
+    def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, seed: str) -> None:
+        super().__init__(shape, seed)
+        self._nodes = nodes
+        self._noted: set[Part] = set()
+        self._noted_shards: set[tuple[str, str]] = set()
+        self._first: Membership
+        self._audited = -1
+
+    async def run(self, step: str) -> None:
+        match step.split():
+            case ["emptied", node]:
+                if held := sum(node in group.nodes for group in self._latest().groups):
+                    self.problems.append(f"{node} still holds {held} slots")
+            case ["only", old, new]:
+                self.problems += islice(moved_needlessly(self._first, self._latest(), old, new), 1)
+            case ["weigh", "slots"]:
+                self.problems += unfair_shares(self._latest())
+            case ["refuse", "nonsense"]:
+                self.problems += await self._at_a_member(lambda moves: wrong_refusals(moves.changes))
+            case ["plan", *change]:
+                await self._follow_plan(" ".join(change))
+            case ["mend"]:
+                self.problems += await self._at_a_member(mend)
+            case ["note", "parts"]:
+                self._noted, self._noted_shards = self._replicated_parts(), self._shards()
+            case ["find", "shards"]:
+                moved, staying = sorted(self._noted_shards - self._shards()), self._latest().serving
+                self.problems += (f"{node} had to keep the shard {name}" for node, name in moved if node in staying)
+            case ["find", "parts"]:
+                lacking = sorted(self._noted - self._replicated_parts())
+                self.problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
+            case ["audit", "ledger"]:
+                self.problems += await self._audit_ledger()
+            case ["audit", "totals"]:
+                self.problems += await audit_totals(self._member(), self._nodes)
+            case ["find", "copies"]:
+                self.problems += await missing_copies(self._nodes, self._latest().groups)
+            case _:
+                await super().run(step)
+
+    def audit(self, membership: Membership) -> Iterator[str]:
+        """What is wrong with a membership that a node is in, unless its epoch has been looked at."""
+        if self._audited < 0:
+            self._first = membership
+        if membership.epoch > self._audited:
+            self._audited = membership.epoch
+            yield from (f"epoch {membership.epoch}: {line}" for line in islice(misplaced(self._first, membership), 1))
+
+    async def end(self) -> list[str]:
+        found = await super().end()
+        late, self.late = self.late, []  # a finding here, not an excuse
+        return found or late
+
+    async def start_node(self, node: SimNode) -> None:
+        """Wait until the node serves, or is out: on an empty disk, it then starts only once it is added again."""
+        starting = asyncio.create_task(node.start())
+        while not (await asyncio.wait([starting], timeout=OUT_AFTER_S))[0]:
+            if any(each.inside() for each in self._nodes) and node.name not in self._latest().serving:
+                starting.add_done_callback(_unless_struck_again)
+                return
+        starting.result()
+
+    async def send(self, topic: Topic, request: Request) -> bool:
+        node = self.rng.choice(self._nodes)
+        if (inside := node.inside()) is None or inside.running.node.not_ready():
+            return False
+        changes = inside.running.moves.changes
+        with suppress(AmberioError):
+            if topic == "pace":
+                return await node.run(changes.set_pace(msgspec.convert(request, PaceChange))) is not None
+            asked = msgspec.convert(request, MembershipChange)
+            plan = await node.run(changes.change(asked))
+            if plan is not None and (now := inside.running.node.membership()).epoch == plan.epoch:
+                self.problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
+            return plan is not None
+        return False
+
+    async def present(self) -> Collection[str]:
+        return self._latest().present
+
+    async def unfinalized(self) -> list[str]:
+        return list(self._unfinalized())
+
+    async def unfinished(self) -> list[str]:
+        return [*self._unfinalized(), *self._left_over()]
+
+    def _member(self) -> SimNode:
+        return self.rng.choice([node for node in self._nodes if node.name in self._latest().serving])
+
+    async def _at_a_member(self, work: Callable[[Moves], Coroutine[Any, Any, Result]]) -> Result:
+        """Raises HarnessError if a fault has ended it."""
+        node = self._member()
+        if (inside := node.inside()) is None or (done := await node.run(work(inside.running.moves))) is None:
+            raise HarnessError(f"{node.name} is down during the step `{self._steps_left[0]}`, which allows no fault")
+        return done
+
+    async def _follow_plan(self, change: str) -> None:
+        before, asked = self._latest(), msgspec.convert(self._parsed(change), MembershipChange)
+        size_bytes = slot_bytes(self._nodes, before)
+        plan = await self._at_a_member(lambda moves: moves.changes.change(replace(asked, dry_run=True)))
+        if self._latest() != before:
+            self.problems.append(f"a dry run of `{change}` has changed the membership")
+        await self.run(change)
+        await self.run("settle")
+        self.problems += false_promises(plan, before, self._latest(), size_bytes)
+
+    async def _audit_ledger(self) -> list[str]:
+        while not self._is_over:
+            if (found := await audit_ledger(self.rng.choice(self._nodes), self._nodes, self.shape)) is not None:
+                return found
+            await asyncio.sleep(AGAIN_S)
+        return ["the load ended before the ledger had made a pass"]
+
+    def _replicated_parts(self) -> set[Part]:
+        held, groups = {node.name: node.parts() for node in self._nodes}, self._latest().groups
+        anywhere = (part for parts in held.values() for part in parts)
+        return {part for part in anywhere if all(part in held[node] for node in groups[part[0]].nodes)}
+
+    def _shards(self) -> set[tuple[str, str]]:
+        return {(node.name, PurePath(file).name) for node in self._nodes for file, _ in node.disk.files("/shards/")}
+
+    def _latest(self) -> Membership:
+        known = (inside.running.node.membership() for node in self._nodes if (inside := node.inside()))
+        return max(known, key=lambda membership: membership.epoch)
+
+    def _unfinalized(self) -> Iterator[str]:
+        if not (latest := self._latest()).is_finalized:
+            yield f"epoch {latest.epoch} is not finalized"
+            for node in self._nodes:
+                if inside := node.inside():
+                    yield from (f"{node.name}: {text}" for text in inside.running.moves.progress.notes)
+
+    def _left_over(self) -> Iterator[str]:
+        latest = self._latest()
+        for node in self._nodes:
+            if (inside := node.inside()) is None:
+                yield f"{node.name} has not started"
+                continue
+            if inside.running.node.membership() != latest:
+                yield f"{node.name} is not in epoch {latest.epoch}"
+            foreign = (row.path for row in inside.rows if node.name not in latest.groups[row.slot].nodes)
+            yield from (f"{node.name} still has {path}, which has moved" for path in foreign)
+
+
+def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
+    """What a change asks for, and the membership does not have. A node that is to go may be further out already."""
+    if asked.factor not in (None, membership.factor):
+        yield f"the factor {asked.factor}"
+    for change in asked.nodes:
+        member = membership.member(change.node)
+        is_placed = member is not None and member.state == "active"
+        if change.state is not None and is_placed != (change.state == "active"):
+            yield f"{change.node} being {change.state}"
+        if member is not None and change.weight not in (None, member.weight):
+            yield f"the weight {change.weight:g} of {change.node}"
+
+
+def _unless_struck_again(starting: asyncio.Task[None]) -> None:
+    """Raise the error of a start, which the loop reports."""
+    with suppress(HitByAnotherFault, asyncio.CancelledError):
+        starting.result()
