@@ -513,3 +513,16 @@ def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:
 def head_digest(head: Head) -> str:
     """xxh3_64 over the head without its inline body (the etag stands for that): equal where two replicas agree."""
     return xxhash.xxh3_64_hexdigest(msgspec.msgpack.encode(msgspec.structs.replace(head, body=None)))
+
+
+class WholeBody:
+    """A complete body with the interface of one that is still arriving."""
+
+    def __init__(self, body: bytes) -> None:
+        self.size_bytes: int | None = len(body)
+        self._rest = body
+
+    async def read(self) -> bytes:
+        """The whole body at the first call, then b""."""
+        rest, self._rest = self._rest, b""
+        return rest

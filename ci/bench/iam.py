@@ -13,12 +13,12 @@ import botocore.auth
 from botocore.awsrequest import AWSRequest
 
 from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
 from impl.access.policy import parse_identity
 from impl.access.policy_conditions import Connection, RequestProperties
 from impl.access.principal import Principal
 from impl.access.tests.policies import S3, Statement, allow, document
+from impl.services.rules.bucket import Bucket
 from integration.support.cluster import running
 from integration.support.iam_cluster import Caller, IamNodes
 

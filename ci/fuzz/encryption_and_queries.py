@@ -6,17 +6,17 @@ from itertools import islice
 from typing import Final
 
 from impl.api.s3.wire import properties, sse, xml_structs
-from impl.api.s3.wire.errors import InvalidQuery
 from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.master import configured
 from impl.keys.settings import DEFAULT_KEY, EncryptionSettings
 from impl.model import ENVELOPE
+from impl.s3_errors import InvalidQuery
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import Envelope, Method, envelope_of
 from impl.services.encryption.service import key_name
 from impl.services.rules.website import Page
-from impl.services.select.job import run
-from impl.services.select.request import Job, SelectObjectContentRequest
+from impl.services.select.execution import run
+from impl.services.select.query import Job, SelectObjectContentRequest
 
 _KEYS: Final = configured(EncryptionSettings(), "a secret")
 _ENVELOPE: Final = Envelope(Method("AES256"), _KEYS.current[DEFAULT_KEY].seal(b"k", ""), (frames.Run(1, 2, 70_000),))

@@ -2,17 +2,13 @@
 
 import inspect
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import chain
 from types import ModuleType
 from typing import Final
 
 import checker.cli.exit_codes
 import tracegen.cli.exit_codes
-from impl import cli, errors
-from impl.access import errors as access_errors
+from impl import cli, errors, s3_errors
 from impl.access.iam import errors as iam_errors
-from impl.api.s3.wire import auth_errors
-from impl.api.s3.wire import errors as s3_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
@@ -72,8 +68,7 @@ def document() -> str:
 
 
 def _of_s3() -> list[Sequence[str]]:
-    kinds = chain.from_iterable(map(_defined_in, (access_errors, s3_errors, auth_errors)))
-    rows = [(kind.code, str(kind.status), *_why(kind)) for kind in kinds]
+    rows = [(kind.code, str(kind.status), *_why(kind)) for kind in _defined_in(s3_errors)]
     known = {code for code, *_ in rows}
     others: dict[tuple[str, int], list[type[AmberioError]]] = {}
     for kind, (code, status) in NODE_ERRORS.items():

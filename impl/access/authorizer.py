@@ -10,27 +10,54 @@
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
 
-from impl.access.acl import ALL_USERS, BY_BUCKET, BY_OBJECT, FULL_CONTROL, PRIVATE, Acl, Grant
+from impl.access.acl import (
+    ALL_USERS,
+    BY_BUCKET,
+    BY_OBJECT,
+    FULL_CONTROL,
+    PRIVATE,
+    Acl,
+    Grant,
+    PublicAccessBlockConfiguration,
+)
 from impl.access.actions import ON_STORED, OWNERS_ALWAYS
 from impl.access.arns import account_id, canonical_user_id, resource_of
-from impl.access.bucket import Bucket
 from impl.access.condition_keys import EXISTING_TAG, is_set_for
 from impl.access.credentials import Identity
 from impl.access.denials import Denied
-from impl.access.errors import AccessDenied, InvalidRequest
 from impl.access.evaluator import Protection, Verdict, evaluate
-from impl.access.iam.bindings import bound
-from impl.access.policy import AccessRequest, Decision, Policy, parse
+from impl.access.policy import AccessRequest, Decision, Policy
 from impl.access.policy.conditions import VALUE_CHARS_MAX, Condition
 from impl.access.policy.statements import SILENT
 from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
 from impl.access.principal import Principal
+from impl.s3_errors import AccessDenied, InvalidRequest
 
 _NOTHING_KNOWN: Final[Context] = {}
+
+
+class ProtectedBucket(Protocol):
+    """What access can depend on in a bucket."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def owner(self) -> str: ...
+    @property
+    def policy(self) -> Policy | None: ...
+    @property
+    def acl(self) -> Acl: ...
+    @property
+    def has_acls(self) -> bool: ...
+    @property
+    def blocked(self) -> PublicAccessBlockConfiguration: ...
+
+
+B = TypeVar("B", bound=ProtectedBucket)
 
 
 class StoredObject(msgspec.Struct, frozen=True):
@@ -84,10 +111,10 @@ def not_authorized(principal: Principal, owner: str, verdict: Verdict) -> Denied
     return Denied(principal, owner, verdict, text)
 
 
-class Authorizer:
+class Authorizer(Generic[B]):
     """The permissions of a client in one bucket, as read for one request. `may_all`: rule 1 allows everything."""
 
-    def __init__(self, identity: Identity, bucket: Bucket, properties: RequestProperties, may_all: bool) -> None:
+    def __init__(self, identity: Identity, bucket: B, properties: RequestProperties, may_all: bool) -> None:
         self.bucket = bucket
         self.may_all = may_all
         self._identity = identity
@@ -96,9 +123,7 @@ class Authorizer:
         self._by_action: dict[str, tuple[Context, dict[Condition, bool]]] = {}
         self._waived: tuple[str, ...] = ()
         self._is_own = self._principal.account == bucket.owner != ""
-        self._policy: Policy | None = None
-        if bucket.documents.policy and not may_all:
-            self._policy = bound(parse, bucket.documents.policy.encode(), bucket.name, bucket.documents.policy_bindings)
+        self._policy = None if may_all else bucket.policy
 
     def may(
         self, action: str, key: str | None = None, version_id: str | None = None, if_match: str | None = None

@@ -9,11 +9,11 @@ from typing import Final
 import msgspec
 
 from impl.access.arns import account_id
-from impl.access.errors import AccessDenied
 from impl.access.evaluator import Verdict
 from impl.access.principal import Principal
 from impl.keys.master import MasterKeys
 from impl.keys.settings import DEFAULT_KEY
+from impl.s3_errors import AccessDenied
 
 HEADER: Final = "x-amberio-denial"
 DENIAL_BYTES: Final = 280

@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from impl.access.auth import Verifier
-from impl.access.errors import S3Error
 from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.http.edge import Edge
 from impl.api.http.routes import Route
@@ -14,6 +13,7 @@ from impl.api.s3.api import PATTERN
 from impl.config.extras import importing
 from impl.config.settings import Settings
 from impl.environment import RealClock
+from impl.s3_errors import S3Error
 
 if TYPE_CHECKING:
     from impl.api.grpc.server import GrpcServer

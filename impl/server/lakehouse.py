@@ -10,12 +10,13 @@ from impl.access.auth import Verifier
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.http.exchange import METHODS, Handler, Operation, Request, Response
 from impl.api.http.routes import Route
+from impl.api.iceberg.api import error_response
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
 from impl.errors import NoSuchRoute
 from impl.request_scope import DocumentBudget
 from impl.services.catalog import maintenance
-from impl.services.catalog.errors import NotInstalled, error_response
+from impl.services.catalog.errors import NotInstalled
 from impl.services.catalog.files import Objects
 from impl.services.catalog.warehouse import Catalog
 from impl.services.sharing.registry import Registry

@@ -11,11 +11,11 @@ The first can be read through `ObjectNode.stores`. The others cannot, so a decis
 
 from collections.abc import AsyncIterator
 
-from impl.access.bucket import path_of
 from impl.errors import Conflict
 from impl.model import LOGS_START, Head
 from impl.node.interface import ObjectNode
 from impl.services.registers import walk
+from impl.services.rules.bucket import path_of
 
 
 async def require_all_logs(node: ObjectNode) -> None:

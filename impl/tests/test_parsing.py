@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
-from impl.api.s3.wire.errors import MalformedXML
 from impl.api.s3.wire.xml_requests import complete_multipart_upload
 from impl.client import is_account
 from impl.request_scope import PARSED_AT_ONCE_BYTES, DocumentBudget, parsed, request_scope
+from impl.s3_errors import MalformedXML
 
 
 def thread_that_parses(document: bytes) -> int:

@@ -16,9 +16,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.access.arns import iam_arn
-from impl.access.bucket import Documents
 from impl.access.tests.policies import S3, document
 from impl.api.admin.configuration import Backup
+from impl.services.rules.bucket import Documents
 from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, node_with_targets
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged

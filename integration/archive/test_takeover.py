@@ -8,9 +8,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from impl.access.acl import PRIVATE, PUBLIC_READ
-from impl.api.s3.wire.errors import InvalidBucketName
 from impl.api.s3.wire.metadata import of_acl, with_tags
-from impl.api.s3.wire.names import check_bucket_name
 from impl.api.s3.wire.shapes import Tag
 from impl.archive import labels
 from impl.archive.interface import KEY_BYTES_MAX, Archive
@@ -20,6 +18,8 @@ from impl.model import Attributes, Head
 from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
 from impl.node.cache.tier import Tier
 from impl.node.tests.test_importer import Cluster, importer_of
+from impl.s3_errors import InvalidBucketName
+from impl.services.rules.bucket import check_bucket_name
 from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
 from integration.archive.test_archive import in_xml
 from integration.support.cluster import running as running_nodes

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
 from impl.access.auth import Verifier
-from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
@@ -22,6 +21,7 @@ from impl.services.catalog.warehouse import Catalog
 from impl.services.encryption.service import Encryption
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.writers import Writers
+from impl.services.rules.bucket import Bucket
 from impl.workers.pool import WorkerPool
 from tracegen.systems.amberio.features import appends
 

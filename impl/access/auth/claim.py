@@ -14,7 +14,8 @@ import msgspec
 from impl.access.auth.canonical import Pairs
 from impl.access.auth.payload import declared_payload
 from impl.access.auth.signing import ALGORITHM, SERVICE, TERMINATOR, Scope
-from impl.access.errors import (
+from impl.memoize import memoize
+from impl.s3_errors import (
     AccessDenied,
     AuthorizationHeaderMalformed,
     AuthorizationQueryParametersError,
@@ -22,7 +23,6 @@ from impl.access.errors import (
     InvalidRequest,
     S3Error,
 )
-from impl.memoize import memoize
 
 EXPIRES_S_MAX: Final = 7 * 24 * 3600
 CREDENTIAL_CHARACTERS_MAX: Final = 256

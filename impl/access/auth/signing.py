@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from impl.access.credentials import Credential
-from impl.access.errors import SignatureDoesNotMatch
+from impl.s3_errors import SignatureDoesNotMatch
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 SERVICE: Final = "s3"

@@ -18,7 +18,10 @@ from impl.access.auth.signing import ALGORITHM, QUERY_SERVICES, SERVICE, ChunkCh
 from impl.access.auth.stages import StageTimes
 from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
-from impl.access.errors import (
+from impl.access.iam.directory import Directory
+from impl.access.policy_conditions import Signature
+from impl.environment import RealClock
+from impl.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
     InvalidArgument,
@@ -28,9 +31,6 @@ from impl.access.errors import (
     RequestTimeTooSkewed,
     SignatureDoesNotMatch,
 )
-from impl.access.iam.directory import Directory
-from impl.access.policy_conditions import Signature
-from impl.environment import RealClock
 
 SKEW_S: Final = 15 * 60
 REST_SERVICES: Final = ("execute-api", "glue", "s3tables")

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from impl.access.arns import account_id
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
-from impl.access.errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
 from impl.access.iam import principals
 from impl.access.iam.account import Account, account_id_in, derive_secret, new_key_id
 from impl.access.iam.records import AccessKey, Entity, Provider, Role, Tenant
@@ -21,6 +20,7 @@ from impl.access.policy import parse_identity
 from impl.access.principal import NOBODY
 from impl.environment import Clock, Random
 from impl.keys.cluster_keys import ClusterKeys
+from impl.s3_errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
 
 E = TypeVar("E", bound=Entity)
 

@@ -20,7 +20,7 @@ from impl.access.iam.records import AnyRecord
 from impl.environment import Random
 from impl.errors import InternalError
 from impl.keys import cluster_keys
-from impl.model import CONTROL_START, Head, Stored
+from impl.model import CONTROL_START, Head, Stored, WholeBody
 from impl.protocol.change import Condition
 
 START: Final = CONTROL_START + "iam/"
@@ -33,23 +33,10 @@ _SNAPSHOT: Final = msgspec.json.Decoder(dict[str, AnyRecord])
 _JOURNAL: Final = msgspec.json.Decoder(dict[str, AnyRecord | None])
 
 
-class Snapshot:
-    """The encoded records of an account, as a body for the node to read."""
-
-    def __init__(self, account: Account) -> None:
-        self._rest = msgspec.json.encode(account.records)
-        self.size_bytes: int | None = len(self._rest)
-
-    async def read(self) -> bytes:
-        """All bytes, and then none."""
-        piece, self._rest = self._rest, b""
-        return piece
-
-
 class Registers(cluster_keys.Registers, Protocol):
     """What the store needs of a node."""
 
-    async def store(self, path: str, body: Snapshot) -> Stored: ...
+    async def store(self, path: str, body: WholeBody) -> Stored: ...
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
 
 
@@ -106,7 +93,8 @@ class AccountStore:
         _check_free_space(found, changes)
         journal = msgspec.json.encode(found.journal | changes)
         if body is None or len(journal) > JOURNAL_BYTES_MAX:
-            body, journal = await self._node.store(path, Snapshot(account.changed(changes))), b"{}"
+            snapshot = msgspec.json.encode(account.changed(changes).records)
+            body, journal = await self._node.store(path, WholeBody(snapshot)), b"{}"
         sealed_key = found.sealed_key or await self._keys.seal(account.key, path)
         unchanged = Condition("generation_is", generation=found.generation) if found.generation else Condition("absent")
         written = await self._node.write(

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 
 from impl.access.condition_keys import SERVICES, SESSION_CLAIMS, TOKEN_CLAIM, Key
-from impl.access.errors import MalformedPolicy
 from impl.access.policy.conditions import known_key
 from impl.access.policy.statements import DENY, Statement
+from impl.s3_errors import MalformedPolicy
 
 
 def check_applicable(statements: Sequence[Statement], service: str | None) -> None:

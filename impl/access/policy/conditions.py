@@ -12,11 +12,11 @@ import msgspec
 
 from impl.access.arns import normalised
 from impl.access.condition_keys import COPY_SOURCE, EXISTING_TAG, VARYING, Key, KeyType, find
-from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.policy.variables import expanded, literal
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches
 from impl.access.policy_conditions import Context
 from impl.memoize import memoize
+from impl.s3_errors import InvalidRequest, MalformedPolicy
 
 T = TypeVar("T")
 

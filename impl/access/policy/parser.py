@@ -15,13 +15,13 @@ import msgspec
 from impl.access.actions import ON_BUCKETS, ON_OBJECTS
 from impl.access.arns import S3_ARN, normalised
 from impl.access.condition_keys import EXISTING_TAG, find
-from impl.access.errors import MalformedPolicy
 from impl.access.policy.applicability import check_applicable
 from impl.access.policy.conditions import condition
 from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
 from impl.access.policy.variables import keys_in
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches, searched_chars
 from impl.memoize import memoize
+from impl.s3_errors import MalformedPolicy
 
 Text = TypeVar("Text", str, bytes)
 

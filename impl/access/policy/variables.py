@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX
 from impl.access.policy_conditions import Context
 from impl.memoize import memoize
+from impl.s3_errors import InvalidRequest, MalformedPolicy
 
 _VARIABLE: Final = re.compile(r"\$\{(?:(?P<escaped>[*?$])|(?P<key>[^{},$*?]+)(?:, *'(?P<default>[^'{}]*)')?)\}")
 

@@ -18,19 +18,6 @@ from impl.access.auth import AuthKind, PayloadKind, Verified, Verifier
 from impl.access.auth.signing import CACHED_KEYS_MAX, Scope, SigningKeys, signing_key
 from impl.access.auth.verifier import SKEW_S
 from impl.access.credentials import ANONYMOUS, Credential, Credentials, Identity, KeyRing
-from impl.access.errors import (
-    AccessDenied,
-    AuthorizationHeaderMalformed,
-    AuthorizationQueryParametersError,
-    InvalidAccessKeyId,
-    InvalidArgument,
-    InvalidRequest,
-    InvalidToken,
-    RequestExpired,
-    RequestTimeTooSkewed,
-    S3Error,
-    SignatureDoesNotMatch,
-)
 from impl.access.tests.auth_rig import (
     ALICE,
     KEY,
@@ -46,6 +33,19 @@ from impl.access.tests.auth_rig import (
     presign,
     sign_in_header,
     verifier,
+)
+from impl.s3_errors import (
+    AccessDenied,
+    AuthorizationHeaderMalformed,
+    AuthorizationQueryParametersError,
+    InvalidAccessKeyId,
+    InvalidArgument,
+    InvalidRequest,
+    InvalidToken,
+    RequestExpired,
+    RequestTimeTooSkewed,
+    S3Error,
+    SignatureDoesNotMatch,
 )
 
 WEEK_S = 7 * 24 * 3600

@@ -10,11 +10,11 @@ from impl.access.acl import PRIVATE, PUBLIC_READ, Acl
 from impl.access.actions import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS
 from impl.access.arns import canonical_user_id
 from impl.access.authorizer import Authorizer, StoredObject
-from impl.access.bucket import Bucket, Documents
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.errors import InvalidRequest
 from impl.access.policy.conditions import Condition
 from impl.access.policy_conditions import Connection, Context, RequestProperties
+from impl.s3_errors import InvalidRequest
+from impl.services.rules.bucket import Bucket, Documents
 
 ALICE = Identity("AKIAALICE", "alice")
 NAMESAKE = Identity("AKIAOTHER", "alice")
@@ -40,7 +40,7 @@ def authorizer(
     policy: str = "",
     acl: Acl = PRIVATE,
     all_: bool = False,
-) -> Authorizer:
+) -> Authorizer[Bucket]:
     bucket = Bucket("b", 0, owner, "us-east-1", acl=acl, documents=Documents(policy=policy))
     return Authorizer(identity, bucket, RequestProperties(0, None, Connection("192.0.2.1", False)), may_all=all_)
 

@@ -6,9 +6,9 @@ import pytest
 
 from impl.access.actions import ON_BUCKETS, ON_OBJECTS
 from impl.access.condition_keys import KEYS
-from impl.access.errors import MalformedPolicy
 from impl.access.policy import parse, parse_identity, parse_trust
 from impl.access.tests.policies import S3, Statement, allow, deny, document
+from impl.s3_errors import MalformedPolicy
 
 GET, PUT, SSE = "s3:GetObject", "s3:PutObject", "s3:x-amz-server-side-encryption"
 ACCOUNT = "111122223333"

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 from impl.access.arns import iam_arn
 from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket, Documents
 from impl.access.credentials import Identity
 from impl.access.evaluator import Protection, evaluate
 from impl.access.policy import AccessRequest, parse_identity
@@ -18,6 +17,7 @@ from impl.access.policy_conditions import Connection, Context, RequestProperties
 from impl.access.principal import Limit, Principal
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.access.tests.test_policy import naive_applies, statements
+from impl.services.rules.bucket import Bucket, Documents
 
 USER, ACCOUNT = iam_arn("acme", "user/carlos"), iam_arn("acme", "root")
 PROPERTIES = RequestProperties(0, None, Connection("10.1.2.3", True))

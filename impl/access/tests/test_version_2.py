@@ -7,7 +7,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from impl.access.auth import AuthKind, Verified, Verifier
-from impl.access.errors import (
+from impl.access.tests.auth_rig import ALICE, KEY, Sent, at_once, verifier
+from impl.access.tests.test_auth_clients import CALLS, KEYS, Call, Wire, client, received
+from impl.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
     InvalidArgument,
@@ -18,8 +20,6 @@ from impl.access.errors import (
     S3Error,
     SignatureDoesNotMatch,
 )
-from impl.access.tests.auth_rig import ALICE, KEY, Sent, at_once, verifier
-from impl.access.tests.test_auth_clients import CALLS, KEYS, Call, Wire, client, received
 
 PARAMETERS: dict[str, dict[str, object]] = {
     "get_object": {"VersionId": "null", "ResponseContentDisposition": 'attachment; filename="é+ b"', "PartNumber": 1},

@@ -6,7 +6,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.bucket import START, Bucket, Quota, Versioning
 from impl.api.admin.endpoints import endpoint
 from impl.api.http import arguments
 from impl.environment import Random
@@ -14,6 +13,7 @@ from impl.errors import NeverWritten
 from impl.node.interface import ObjectNode
 from impl.services.buckets.registers import change_bucket, read_bucket
 from impl.services.objects.quotas import Quotas, Usage
+from impl.services.rules.bucket import START, Bucket, Quota, Versioning
 
 PAGE: Final = 100
 

@@ -13,22 +13,21 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from impl.access import bucket as buckets
-from impl.access.errors import AccessDenied
 from impl.access.iam import store as accounts
 from impl.api.admin import limits
 from impl.api.admin.endpoints import endpoint
-from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
 from impl.environment import Random
 from impl.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
-from impl.model import BUCKETS_START, Attributes, Head
+from impl.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.s3_errors import AccessDenied
 from impl.services.buckets.registers import TRIES_MAX, write_bucket
-from impl.services.registers import walk
+from impl.services.registers import live_head, walk, whole_body
+from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
@@ -83,7 +82,7 @@ class ConfigurationAdmin:
         registers, taken_ms = {}, self._node.quorum_time().earliest_ms
         for start in STARTS:
             async for path, _ in walk(self._node, start):
-                if (head := await self._live(path)) is not None:
+                if (head := await live_head(self._node, path)) is not None:
                     registers[path] = await self._saved(path, head)
         return Backup(1, registers, await self._left_out(), taken_ms)
 
@@ -133,14 +132,14 @@ class ConfigurationAdmin:
         """Whether a bucket is the placeholder of an import, or is about to be."""
         name = path.removeprefix(BUCKETS_START)
         is_expected = await self._node.awaits_import(f"{name}/")
-        head = await self._live(path)
+        head = await live_head(self._node, path)
         return is_expected if head is None else buckets.of_head(name, head).is_placeholder
 
     async def _restore(self, path: str, asked: Import) -> Result:
         """Restore a register, and read it back. An import may create it meanwhile, so a refused write is retried."""
         result: Result = "same"
         for _ in range(TRIES_MAX):
-            head = await self._live(path)
+            head = await live_head(self._node, path)
             if path.startswith(BUCKETS_START):
                 step = await self._restore_bucket(_bucket_in(path, asked.backup.registers[path]), head, asked)
             else:
@@ -210,15 +209,8 @@ class ConfigurationAdmin:
                 attributes[name] = self._keys.keys.key_of(text).decrypt(text)
         return saved.body, attributes
 
-    async def _live(self, path: str) -> Head | None:
-        head = await self._node.head(path)
-        return None if head is None or head.deleted else head
-
     async def _saved(self, path: str, head: Head) -> Saved:
-        if head.body is not None:
-            return Saved(head.attributes, head.body)
-        pieces = [bytes(piece) async for piece in self._node.body(path, head, 0, head.size_bytes)]
-        return Saved(head.attributes, b"".join(pieces))
+        return Saved(head.attributes, await whole_body(self._node, path, head))
 
 
 def _result(found: Head | None) -> Result:

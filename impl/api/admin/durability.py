@@ -18,7 +18,7 @@ from impl.node.membership.kinds import Tallies, Tally
 from impl.node.membership.ledger import Durability, Entry, Survives, tally
 from impl.node.membership.moves import Moves
 from impl.services.encryption.envelope import envelope_of
-from impl.services.encryption.sealed import sealed_in, walk_sealed
+from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
 from impl.services.stores import require_all_logs
 

@@ -5,12 +5,12 @@ from typing import Annotated, Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.bucket import Bucket
 from impl.api.admin.endpoints import endpoint
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.wire.errors import NoSuchLifecycleConfiguration
+from impl.s3_errors import NoSuchLifecycleConfiguration
+from impl.services.buckets.service import Buckets
 from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.objects.versions import spelled
+from impl.services.rules.bucket import Bucket
 from impl.services.rules.lifecycle import Action, LifecycleConfiguration
 
 UPLOADS_MAX: Final = 10_000

@@ -17,7 +17,6 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.access.arns import account_id
 from impl.access.credentials import Identity
-from impl.access.errors import InvalidAccessKeyId
 from impl.access.iam.directory import Directory
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
@@ -26,6 +25,7 @@ from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLa
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.s3_errors import InvalidAccessKeyId
 from impl.services.admin.rate_limits import RateLimit, RateLimiter
 
 REGISTER: Final = CONTROL_START + "rate-limits"

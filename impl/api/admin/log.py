@@ -5,16 +5,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
-from impl.access.bucket import of_head, path_of
 from impl.api.admin.endpoints import endpoint
-from impl.api.s3.bucket.buckets import Buckets
 from impl.errors import InvalidArgument, NeverWritten
 from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
 from impl.model import LOGS_START
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.rotation import Rotation
 from impl.services.registers import PAGE
+from impl.services.rules.bucket import of_head, path_of
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService

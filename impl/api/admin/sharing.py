@@ -195,7 +195,8 @@ class SharingAdmin:
             raise InvalidArgument(
                 f"source is {str(given)[:200]!r}; give WAREHOUSE.NAMESPACE.TABLE or s3://BUCKET/TABLE"
             )
-        warehouse, iceberg = await self._registry.warehouse(levels[0], key, request), checked(tuple(levels))[1:]
+        properties = request.properties(self._registry.catalog.clock.now_ms(), self._registry.catalog.region)
+        warehouse, iceberg = await self._registry.warehouse(levels[0], key, properties), checked(tuple(levels))[1:]
         files, _, creation_id = await source(warehouse, iceberg, location)
         if await anext((files if iceberg else files.at(f"{location}/_delta_log")).listed(), None) is None:
             raise NeverWritten(f"there is no table at {files.directory}")

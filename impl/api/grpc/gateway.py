@@ -19,8 +19,9 @@ from impl.api.http.edge import Edge
 from impl.api.http.exchange import Request, Response, respond_to
 from impl.api.http.routes import Route
 from impl.api.s3.wire.metadata import header_text
-from impl.api.s3.wire.names import check_bucket_name, check_key
+from impl.api.s3.wire.names import check_key
 from impl.errors import BodyCutShort, InvalidArgument, TooLarge
+from impl.services.rules.bucket import check_bucket_name
 
 PIECE_BYTES_MAX: Final = 256 * 1024
 _FORWARDED: Final = (

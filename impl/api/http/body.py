@@ -28,19 +28,6 @@ class Unread:
         return self.bytes > self.bytes_max
 
 
-class WholeBody:
-    """A complete body with the interface of one that is still arriving."""
-
-    def __init__(self, body: bytes) -> None:
-        self.size_bytes: int | None = len(body)
-        self._rest = body
-
-    async def read(self) -> bytes:
-        """The whole body at the first call, then b""."""
-        rest, self._rest = self._rest, b""
-        return rest
-
-
 class _Required(NamedTuple):
     """A digest that the complete body must have, and the header that requires it."""
 

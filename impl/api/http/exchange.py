@@ -10,7 +10,6 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from impl.access.bucket import Bucket
 from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.access.policy_conditions import Connection, Context, RequestProperties, Signature
@@ -20,6 +19,9 @@ from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 from impl.node.interface import Written
 from impl.request_scope import reserve
+from impl.services.outbox.entries import Origin
+from impl.services.rules.bucket import Bucket
+from impl.services.rules.replication import Stamp
 
 HeaderPairs = tuple[tuple[str, str], ...]
 BodyPieces = AsyncIterator[bytes | memoryview]
@@ -126,6 +128,10 @@ class Request:
         referer, user_agent = self.header(b"referer"), self.header(b"user-agent")
         connection = Connection(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
         return RequestProperties(now_ms, region, connection, signature, parameters or {})
+
+    def origin(self, stamp: Stamp | None = None) -> Origin:
+        """What notifications report of it. `stamp` marks its changes as replicated."""
+        return Origin(self.operation or "", self.request_id, self.account, self.source_ip, stamp)
 
     @property
     def is_grpc(self) -> bool:

@@ -6,12 +6,12 @@ configure after its key is revoked. The bodies of objects are exempt: their head
 
 from collections.abc import Awaitable, Callable
 
-from impl.access import bucket as registers
 from impl.access.auth import Verified
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request
 from impl.errors import Overloaded
 from impl.node.interface import Node
+from impl.services.rules import bucket as registers
 
 
 def check_again_at_end(request: Request, verify: Callable[[], Awaitable[Verified]], node: Node) -> None:

@@ -12,7 +12,6 @@ from typing import Final
 
 from impl.access.auth import Verifier
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.errors import AccessDenied, InvalidAccessKeyId, InvalidToken
 from impl.access.iam.account import Account
 from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingAuthenticationToken
 from impl.access.iam.records import Tenant
@@ -25,7 +24,8 @@ from impl.api.s3.wire import error_responses
 from impl.errors import AmberioError, Overloaded
 from impl.node.interface import ObjectNode
 from impl.request_scope import parsed
-from impl.services.path_queues import PathQueues
+from impl.s3_errors import AccessDenied, InvalidAccessKeyId, InvalidToken
+from impl.services.registers import PathQueues
 
 BODY_BYTES_MAX: Final = 256 * 1024
 TRIES_MAX: Final = 64

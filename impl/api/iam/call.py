@@ -9,7 +9,6 @@ from typing import Final, TypeVar
 from impl.access import authorizer
 from impl.access.arns import iam_arn
 from impl.access.credentials import Identity
-from impl.access.errors import MalformedPolicy
 from impl.access.iam.account import Account, Changes, place_of
 from impl.access.iam.errors import InvalidInput, LimitExceeded, MalformedPolicyDocument, NoSuchEntity
 from impl.access.iam.records import Entity, ManagedPolicy, PolicyHolder, Provider, Record, User
@@ -17,6 +16,7 @@ from impl.access.policy import Policy, parse_identity
 from impl.access.policy_conditions import Context, RequestProperties, of_requested_tags, of_tags
 from impl.api.iam.wire import Parameters, Result
 from impl.environment import Random
+from impl.s3_errors import MalformedPolicy
 
 E = TypeVar("E", bound=Entity)
 T = TypeVar("T")

@@ -6,7 +6,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.access.arns import account_id, iam_arn
-from impl.access.errors import MalformedPolicy
 from impl.access.iam.account import Account
 from impl.access.iam.bindings import FindAccount, bind
 from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists, MalformedPolicyDocument
@@ -16,6 +15,7 @@ from impl.api.iam import shapes
 from impl.api.iam.call import TAGS_MAX, Call, E, check_quota, check_size, items_of, keys_of_entity
 from impl.api.iam.keys import keys_of
 from impl.api.iam.wire import Result, date
+from impl.s3_errors import MalformedPolicy
 
 GROUPS_PER_USER_MAX: Final = 10
 TRUST_CHARS_MAX: Final = 4096

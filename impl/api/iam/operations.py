@@ -7,7 +7,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from impl.access.errors import AccessDenied
 from impl.access.iam.records import Entity, Group, ManagedPolicy, PolicyHolder, Provider, Role, User
 from impl.api.iam import entities, keys, policies, providers, reports, simulation
 from impl.api.iam.call import Call, requested_tags
@@ -23,6 +22,7 @@ from impl.api.iam.rights import (
     removed_tags,
 )
 from impl.api.iam.wire import Result
+from impl.s3_errors import AccessDenied
 
 
 class Row(NamedTuple):

@@ -12,7 +12,6 @@ from impl.access.arns import account_id, sts_arn
 from impl.access.authorizer import not_authorized, request_of
 from impl.access.condition_keys import SESSION_CLAIMS
 from impl.access.denials import open_reference
-from impl.access.errors import AccessDenied
 from impl.access.evaluator import Protection, evaluate
 from impl.access.iam.account import Account, account_id_in
 from impl.access.iam.bindings import bound
@@ -34,6 +33,7 @@ from impl.api.iam.policies import ATTACHED_MAX
 from impl.api.iam.session_attributes import SOURCE_IDENTITY, SessionAttributes
 from impl.api.iam.wire import Result, date
 from impl.errors import BadSeal, KeyUnavailable
+from impl.s3_errors import AccessDenied
 
 if TYPE_CHECKING:
     from impl.api.iam.web_identity import Issuers

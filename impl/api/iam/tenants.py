@@ -5,7 +5,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.access import bucket as buckets
 from impl.access.arns import account_id, canonical_user_id, names_of_account
 from impl.access.iam import store
 from impl.access.iam.directory import Directory
@@ -18,6 +17,7 @@ from impl.api.iam.wire import Result, date
 from impl.errors import Conflict
 from impl.model import Head
 from impl.node.interface import ObjectNode
+from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 

@@ -11,13 +11,13 @@ from urllib.parse import parse_qsl, unquote
 
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.access.credentials import ANONYMOUS
-from impl.access.errors import S3Error
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Request, Response, json_response
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.api.native.guard import check_body
 from impl.errors import BadSeal
 from impl.request_scope import parsed
+from impl.s3_errors import S3Error
 from impl.services.catalog.errors import NotAuthorized
 from impl.services.catalog.warehouse import Catalog
 

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from impl.api.http import arguments, conditions
-from impl.api.http.body import BodyStream, WholeBody, require_digest
+from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import HeaderPairs, Operation, Request, Response, error_response, json_response
 from impl.api.http.routes import Route
 from impl.api.native import input_policy
@@ -25,15 +25,14 @@ from impl.errors import (
     RangeNotSatisfiable,
     WriteIdReused,
 )
-from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head
+from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
 from impl.node.interface import BodySource, ObjectNode, Written
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import Encryption, default_of
-from impl.services.objects.deletes import delete_current, mark
 from impl.services.objects.quotas import Quotas
-from impl.services.objects.versions import blob_id, no_room, spelled
+from impl.services.objects.versions import add_delete_marker, blob_id, delete_current, no_room, spelled
 from impl.services.objects.writers import Writers
 from impl.services.registers import Page, visible_page
 
@@ -169,13 +168,13 @@ class NativeApi:
         content_type = arguments.content_type(request.header(b"content-type"))
         write_id = _write_id(request)
         if default_of(request.bucket) is None:
-            written = await self.writers.into(request.bucket, request).put(
+            written = await self.writers.into(request.bucket, request.origin()).put(
                 path, body, condition=condition, write_id=write_id, content_type=content_type
             )
         else:
             source = WholeBody(body) if isinstance(body, bytes) else body
             stored, sealed = await self.encryption.store_in(request.bucket, path, source, INLINE_BODY_BYTES_MAX)
-            written = await self.writers.into(request.bucket, request).write(
+            written = await self.writers.into(request.bucket, request.origin()).write(
                 path, stored, condition=condition, write_id=write_id, content_type=content_type, attributes=sealed
             )
         if written.outcome == "refused" or written.is_id_taken:
@@ -202,7 +201,7 @@ class NativeApi:
         stored, sealed = await self.encryption.store_in(request.bucket, path, body, 0)
         if (fault := no_room(await self._node.head(path), len(stored.parts), _write_id(request))) is not None:
             raise InvalidArgument(fault)
-        written = await self.writers.into(request.bucket, request).write(
+        written = await self.writers.into(request.bucket, request.origin()).write(
             path,
             stored,
             condition=condition,
@@ -240,13 +239,15 @@ class NativeApi:
         query = arguments.query_arguments(request.query) if request.query else {}
         input_policy.check(request, query)
         version = arguments.version_id(query.get("version"))
-        write_id, node = _write_id(request), self.writers.into(request.bucket, request)
+        write_id, node = _write_id(request), self.writers.into(request.bucket, request.origin())
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
                 raise InvalidArgument("a version is removed, or a marker left over all: give version or versioned")
             written = await node.delete(path, condition=condition, write_id=write_id, version=version)
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
-            written = await mark(node, path, condition=condition, write_id=write_id, versioned=is_versioned)
+            written = await add_delete_marker(
+                node, path, condition=condition, write_id=write_id, versioned=is_versioned
+            )
         elif request.bucket is None:
             written = await node.delete(path, condition=condition, write_id=write_id)
         else:

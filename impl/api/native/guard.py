@@ -8,16 +8,13 @@ ACLs of single objects apply to S3 only, and of their tags the worst is assumed.
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.access import bucket as registers
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.access.authorizer import Authorizer, check_owner, require
-from impl.access.bucket import Bucket
-from impl.access.errors import AccessDenied, InvalidRequest
 from impl.access.policy_conditions import RequestProperties
 from impl.access.settings import HEALTH, METRICS, MonitoringSettings, NativeSettings
 from impl.api.http import arguments
@@ -30,21 +27,17 @@ from impl.api.native.rights import BLOBS
 from impl.environment import Clock
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
 from impl.model import NULL_VERSION
-from impl.node.interface import Made, Node
+from impl.node.interface import Node
+from impl.s3_errors import AccessDenied, InvalidRequest
+from impl.services.buckets.guard import BucketGuard
 from impl.services.objects.quotas import Quotas
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket
 
 ADMIN: Final = "admin_"
 """How the names of the admin API's operations begin. No setting opens them to anonymous clients."""
 
 _WRITES: Final = frozenset({"put", "delete"})
-
-
-class BucketGuard(Protocol):
-    """Ensures that a write lands in the bucket it was authorised for, even if that is recreated meanwhile."""
-
-    async def require_same(self, bucket: Bucket) -> None: ...
-    async def require_unowned(self, name: str) -> None: ...
-    async def settle(self, bucket: Bucket, path: str, written: Made, token: str) -> None: ...
 
 
 class _Made(msgspec.Struct, frozen=True):
@@ -218,7 +211,7 @@ class Guard:
         bucket = registers.of_head(name, head)
         return msgspec.structs.replace(bucket, owner=self.verifier.keys.keys.account_of(bucket.owner))
 
-    async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer | None:
+    async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer[Bucket] | None:
         """The authorizer for this requester and bucket, or None if there is no such bucket."""
         bucket = await self._bucket(right.bucket)
         if bucket is None:
@@ -249,7 +242,9 @@ def owners_expected(request: Request) -> Iterator[str]:
             yield unquote_plus(value)
 
 
-async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer, key: str | None) -> Response:
+async def _hiding_absence(
+    handle: Handler, request: Request, authorizer: Authorizer[Bucket], key: str | None
+) -> Response:
     """As in S3, a client that may not list the key cannot tell a missing object from a forbidden one."""
     try:
         response = await handle(request)

@@ -10,10 +10,8 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.access import bucket as registers
 from impl.access.arns import account_id
 from impl.access.auth import Verifier
-from impl.access.bucket import Bucket
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
@@ -21,6 +19,8 @@ from impl.environment import Clock
 from impl.errors import InvalidArgument
 from impl.node.interface import ObjectNode
 from impl.services.buckets.registers import change_bucket, read_bucket
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket
 
 PREFIX: Final = "/_/api/v1/buckets"
 _BODY_BYTES_MAX: Final = 4096

@@ -15,15 +15,16 @@ from impl.access.arns import resource_of
 from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
 from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
 from impl.api.s3 import policy_parameters, versions
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, object_path
+from impl.api.s3.call import Call
 from impl.api.s3.wire import acls, control, metadata, xml_requests
-from impl.api.s3.wire.errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
 from impl.model import Head
 from impl.node.interface import Listing, ObjectNode
+from impl.s3_errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
+from impl.services.buckets.service import Buckets
 from impl.services.objects.uploads import UploadRegisters
+from impl.services.rules.bucket import Bucket, object_path
 
 Place = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
@@ -49,7 +50,7 @@ _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
 class Deferred(msgspec.Struct, frozen=True):
     """A permission that depends on the ACL or the tags of an object; `version_id` is None for its current version."""
 
-    authorizer: Authorizer
+    authorizer: Authorizer[Bucket]
     action: str
     key: str
     version_id: str | None
@@ -139,7 +140,7 @@ class Access:
             call = await _admit_to_create(call)
         return Admitted(msgspec.structs.replace(call, may_all=may_all))
 
-    async def _with_all_parameters(self, call: Call, authorizer: Authorizer, action: str) -> Call:
+    async def _with_all_parameters(self, call: Call, authorizer: Authorizer[Bucket], action: str) -> Call:
         """Give the authorizer the parameters that must be read or parsed first, if a policy tests them."""
         if action == _WRITE and "uploadId" in call.arguments:
             return await self._with_upload(call, authorizer) if authorizer.tests(FROM_UPLOAD) else call
@@ -159,7 +160,7 @@ class Access:
             authorizer.add_parameters({"aws:tagkeys": control.tag_keys(call.request.query)})
         return call
 
-    async def _with_upload(self, call: Call, authorizer: Authorizer) -> Call:
+    async def _with_upload(self, call: Call, authorizer: Authorizer[Bucket]) -> Call:
         """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
         upload = await self._uploads.find(call.found, call.key, call.arguments["uploadId"])
         if upload is None:
@@ -168,7 +169,7 @@ class Access:
         authorizer.add_parameters(policy_parameters.of_upload(upload.attributes))
         return call
 
-    async def _admit_to_write(self, call: Call, authorizer: Authorizer, source: CopySource | None) -> Admitted:
+    async def _admit_to_write(self, call: Call, authorizer: Authorizer[Bucket], source: CopySource | None) -> Admitted:
         authorizer.require(_WRITE, call.key)
         if not _FOR_HEADERS.keys().isdisjoint(call.headers) or authorizer.bucket.documents.ownership:
             for also in (also for header, also in _FOR_HEADERS.items() if header in call.headers):
@@ -181,7 +182,7 @@ class Access:
         deferred = _admit(reader, action_on(_READ, source.version_id), source.key, source.version_id)
         return Admitted(msgspec.structs.replace(call, source=reader), deferred)
 
-    async def _authorizer(self, call: Call, name: str, expected: str) -> Authorizer:
+    async def _authorizer(self, call: Call, name: str, expected: str) -> Authorizer[Bucket]:
         """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
         bucket = await self._buckets.require(name)
         check_owner(expected, call.headers.get(expected), bucket.owner)
@@ -233,7 +234,9 @@ async def _with_document(call: Call) -> Call:
     return msgspec.structs.replace(call, read_ahead=await call.body().read_all(xml_requests.SMALL_BYTES_MAX))
 
 
-def _admit(authorizer: Authorizer, action: str, key: str | None, version_id: str | None) -> tuple[Deferred, ...]:
+def _admit(
+    authorizer: Authorizer[Bucket], action: str, key: str | None, version_id: str | None
+) -> tuple[Deferred, ...]:
     """Check a permission, or defer it if it depends on the object. Raises AccessDenied."""
     if authorizer.may(action, key, version_id):
         return ()

@@ -3,6 +3,7 @@
 S3 serves every URL that does not start with the prefix of another API. `routing.py` finds the operation.
 """
 
+from contextlib import suppress
 from functools import partial
 from typing import Final
 from urllib.parse import unquote
@@ -17,7 +18,7 @@ from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
-from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.access_log import Served, record
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
 from impl.api.s3.call import Call, query_arguments, xml_response
@@ -26,25 +27,26 @@ from impl.api.s3.object import locks, replicas
 from impl.api.s3.object.multipart import UploadMeter
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
+from impl.api.s3.remote import S3Remote
 from impl.api.s3.routing import operation_of
 from impl.api.s3.rows import Handlers, Row
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_responses import answer, error_xml
-from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
 from impl.config.settings import S3Settings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.node.interface import ObjectNode
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.s3_errors import AccessDenied, S3Error
 from impl.services.buckets.guard import BucketGuard
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.service import Encryption
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.jobs.lifecycle import Lifecycle
-from impl.services.jobs.log_records import Served
 from impl.services.jobs.replicator import Replicator
 from impl.services.jobs.running import Jobs
 from impl.services.objects.quotas import Quotas
@@ -103,7 +105,7 @@ class S3Api:
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self._access = Access(node, self._buckets, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
-        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, self._target_of)
+        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock)
         self.upload_meter = UploadMeter()
         self._handlers = self._handlers_on(node)
 
@@ -141,7 +143,7 @@ class S3Api:
             response = self.refusal(request, error)
         may_be_logged = request.bucket.documents.logging if request.bucket else response.status == AccessDenied.status
         if may_be_logged:
-            await self._logs.add(Served(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
+            await self._log_access(Served(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _responds_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
@@ -160,7 +162,9 @@ class S3Api:
 
     def jobs(self, delivery_client: DeliveryClient) -> Jobs:
         """The background jobs that carry out the rules of buckets; not started yet."""
-        replicator = Replicator(self._node, self._buckets.writers.outboxes, self._keys.encryption, delivery_client)
+        replicator = Replicator(
+            self._node, self._buckets.writers.outboxes, self._keys.encryption, partial(S3Remote, delivery_client)
+        )
         dispatcher = Dispatcher(self._buckets, replicator, delivery_client, self._clock, self._settings.region)
         every_s = self._settings.rules.lifecycle_every_s
         return Jobs(Lifecycle(self._buckets), dispatcher, self._logs, self._clock, every_s)
@@ -239,6 +243,15 @@ class S3Api:
         except S3Error as error:
             raise admitted.masked(error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
+
+    async def _log_access(self, served: Served) -> None:
+        """A request that was denied has not read its bucket yet."""
+        with suppress(AmberioError):  # there is no such bucket
+            about = self._target_of(served.request)
+            if about.bucket is not None:
+                bucket = served.request.bucket or await self._buckets.require(about.bucket)
+                if bucket.documents.logging:
+                    self._logs.add(bucket, record(bucket, about.key, served, self._clock.now_ms(), self._node.node_id))
 
     async def _verified(self, request: Request, now_s: float) -> Verified:
         self._require_keys()

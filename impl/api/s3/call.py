@@ -14,20 +14,24 @@ from impl.access.acl import PRIVATE, Acl
 from impl.access.arns import canonical_user_id
 from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket
 from impl.access.policy_conditions import RequestProperties
+from impl.api.http.body import BodyStream
 from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
-from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.api.s3.wire.form_upload import FormUpload
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
+from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
+from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
+from impl.services.buckets.guard import BucketGuard
 from impl.services.encryption.envelope import DataKey
+from impl.services.objects.writers import Writers
+from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
@@ -50,10 +54,10 @@ class Call(msgspec.Struct, frozen=True):
     headers: dict[str, str]
     verified: Verified
     properties: RequestProperties
-    authorizer: Authorizer | None = None
+    authorizer: Authorizer[Bucket] | None = None
     may_all: bool = False
     form: FormUpload | None = None
-    source: Authorizer | None = None
+    source: Authorizer[Bucket] | None = None
     acl: Acl = PRIVATE
     """The ACL of the object that the request writes."""
     read_ahead: bytes | None = None
@@ -102,6 +106,19 @@ class Call(msgspec.Struct, frozen=True):
     def path(self) -> str:
         """The path of the object's register."""
         return object_path(self.bucket, self.key)
+
+    async def recheck_bucket(self, guard: BucketGuard) -> None:
+        """After a streamed body, check that the bucket is still the same. Raises NoSuchBucket.
+
+        This only protects the next bucket of that name: a client that may change the old one must not change the new
+        one by sending its body slowly. Call it before acting on the content of a body.
+        """
+        if isinstance(self.request.body, BodyStream):
+            await guard.require_same(self.found)
+
+    def writer(self, writers: Writers) -> ObjectNode:
+        """What the request changes objects through, so that the rules of its bucket apply."""
+        return writers.into(self.found, self.request.origin(self.stamp))
 
     def write_id(self, *wanted: object) -> str | None:
         """The register's write id for this call, or None if the client sent no invocation id.
@@ -152,11 +169,6 @@ def once_written(text: str) -> Iterator[None]:
         raise
     except AmberioError as error:
         raise OutcomeUnknown(f"{text}: {error}; try again") from error
-
-
-def object_path(bucket: str, key: str) -> str:
-    """The path of an object's register. Bucket names contain no slash, so no two objects share a path."""
-    return f"{bucket}/{key}"
 
 
 def query_arguments(query: str) -> dict[str, str]:

@@ -15,14 +15,14 @@ from typing import Final
 import msgspec
 
 from impl.api.http.render import HEADER_NAME
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.metadata import header_text
+from impl.s3_errors import (
     InvalidArgument,
     InvalidRequest,
     NotImplementedByS3,
     S3Error,
     UnresolvableGrantByEmailAddress,
 )
-from impl.api.s3.wire.metadata import header_text
 
 
 class InputPolicy(msgspec.Struct, frozen=True):

@@ -6,6 +6,7 @@ Routing, access control, metrics and `docs/reference/s3.md` (`make reference`) a
 from collections.abc import Callable
 from typing import Final
 
+from impl import s3_errors
 from impl.api.http.exchange import Response
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.call import Call, xml_response
@@ -29,10 +30,10 @@ from impl.api.s3.input_policy import (
 )
 from impl.api.s3.rows import Handle, Handlers, Row, row
 from impl.api.s3.rule_operations import RULE_ROWS
-from impl.api.s3.wire import errors, sse, xml
+from impl.api.s3.wire import sse, xml
 from impl.api.s3.wire.control import ACCOUNT_ID
-from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wire.lock_headers import BYPASS
+from impl.s3_errors import S3Error
 
 
 def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
@@ -56,7 +57,7 @@ def _nothing_set(root: str, content: str = "") -> Callable[[Handlers], Handle]:
 def _none_of(kind: str, sub_resource: str, root: str) -> tuple[Row, ...]:
     """The rows that list, read and delete configurations with ids, of a kind that no bucket can have."""
     name, place = f"{kind}Configuration", f"bucket {sub_resource}"
-    empty, absent = _nothing_set(root, "<IsTruncated>false</IsTruncated>"), _unset(errors.NoSuchConfiguration)
+    empty, absent = _nothing_set(root, "<IsTruncated>false</IsTruncated>"), _unset(s3_errors.NoSuchConfiguration)
     return (
         row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(NO_PAGES,), needs=f"s3:Get{name}"),
         row(f"GetBucket{name}", f"GET {place}", absent, "?id", given="?id", needs=f"s3:Get{name}"),

@@ -9,8 +9,8 @@ from impl.api.s3.call import bare_names
 from impl.api.s3.operations import ROWS
 from impl.api.s3.rows import Row
 from impl.api.s3.wire import control
-from impl.api.s3.wire.errors import MethodNotAllowed, NotImplementedByS3
 from impl.api.s3.wire.names import Target
+from impl.s3_errors import MethodNotAllowed, NotImplementedByS3
 
 _AT: Final[dict[Place, tuple[Row, ...]]] = {
     row.place: tuple(sorted((other for other in ROWS if other.place == row.place), key=lambda other: not other.given))

@@ -7,7 +7,7 @@ import msgspec
 
 from impl.api.http.exchange import Response
 from impl.api.s3.access import Place
-from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.bucket.buckets import BucketOperations
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.bucket.lists import Lists
 from impl.api.s3.bucket.permissions import Permissions
@@ -30,6 +30,7 @@ from impl.api.s3.object.restores import Restores
 from impl.api.s3.object.select import Queries
 from impl.environment import Clock
 from impl.node.interface import ObjectNode
+from impl.services.buckets.service import Buckets
 from impl.workers.pool import Workers
 
 Handle = Callable[[Call], Awaitable[Response]]
@@ -49,7 +50,7 @@ class Handlers:
         meter: UploadMeter,
         workers: Workers | None,
     ) -> None:
-        self.buckets = buckets
+        self.buckets = BucketOperations(buckets)
         self.configuration = Configuration(node, buckets, clock)
         self.properties = Properties(self.configuration)
         self.permissions = Permissions(self.configuration, buckets.directory)

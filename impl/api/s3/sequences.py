@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from impl.access.bucket import creation_id_of, path_of
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import Call
-from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.node.interface import ObjectNode
+from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
+from impl.services.rules.bucket import creation_id_of, path_of
 
 SEQ: Final = "x-amberio-seq"
 AT: Final = "x-amberio-at-seq"

@@ -6,13 +6,13 @@ versioning was not enabled. So a retry finds the id that the first attempt creat
 
 from typing import Final
 
-from impl.access.bucket import Bucket
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import http_time
-from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.model import NULL_VERSION, Head
 from impl.node.interface import Made, Written
+from impl.s3_errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects.versions import NULL, no_room, spelled
+from impl.services.rules.bucket import Bucket
 
 _DIGITS_MAX: Final = 18
 ID: Final = "x-amz-version-id"

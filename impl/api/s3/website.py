@@ -9,11 +9,12 @@ from typing import Final
 from urllib.parse import quote
 
 from impl.api.http.exchange import Handler, Request, Response
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire import error_responses
-from impl.api.s3.wire.errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
-from impl.api.s3.wire.names import bucket_of_host, check_bucket_name, decode_path, host_name
+from impl.api.s3.wire.names import bucket_of_host, decode_path, host_name
 from impl.errors import AmberioError
+from impl.s3_errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
+from impl.services.buckets.service import Buckets
+from impl.services.rules.bucket import check_bucket_name
 from impl.services.rules.website import Page, WebsiteConfiguration
 
 _FOR_POLICIES: Final = (b"referer", b"user-agent")

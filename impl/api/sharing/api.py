@@ -12,16 +12,16 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from impl.access.credentials import Identity
-from impl.access.errors import AccessDenied
+from impl.access.policy_conditions import RequestProperties
 from impl.access.principal import Principal
 from impl.api.http import arguments
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
-from impl.api.sharing.job import Job, SharedFiles
-from impl.api.sharing.queries import CAPABILITIES, Query, Question
+from impl.api.sharing.queries import CAPABILITIES, Job, Query, Question, SharedFiles
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
+from impl.s3_errors import AccessDenied
 from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.tables import Json, refusing
 from impl.services.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
@@ -143,7 +143,7 @@ class SharingApi:
             asked = msgspec.convert(call.given, Query, strict=False)
         if asked.needs_history and not table.has_history:
             raise Forbidden("the table is shared without its history; ask for its latest version")
-        files, location = await self._registry.open(table, call.request)
+        files, location = await self._registry.open(table, self._properties(call))
         expires_ms = min(token.expires_ms, self._catalog.clock.now_ms() + URL_LIFETIME_MS)
         page = self._open(call, "pageToken", _Page)[:2] if call.given.get("pageToken") else (None, 0)
 
@@ -160,6 +160,9 @@ class SharingApi:
         directories = (files.at(location), files) if location else (files,)
         return await self._catalog.run(job, SharedFiles(*directories, url_of=url_of, token_of=token_of))
 
+    def _properties(self, call: _Call) -> RequestProperties:
+        return call.request.properties(self._catalog.clock.now_ms(), self._catalog.region)
+
     def _page_end_ms(self, call: _Call, expires_ms: int) -> int:
         """Paging does not keep an old version readable for ever."""
         return self._open(call, "pageToken", _Page).expires_ms if call.given.get("pageToken") else expires_ms
@@ -167,7 +170,7 @@ class SharingApi:
     async def _file(self, call: _Call) -> Response:
         request, ticket = call.request, self._open(call, TICKET, _Ticket)
         recipient, _ = await self._admit(request, ticket.recipient, ticket.digest)
-        files, _ = await self._registry.open(await self._table(call, recipient), request)
+        files, _ = await self._registry.open(await self._table(call, recipient), self._properties(call))
         head, content = await files.open(ticket.location)
         if (wanted := byte_range(request.header(b"range"), head.size_bytes)) == "unsatisfiable":
             raise RangeNotSatisfiable(f"the file has {head.size_bytes} bytes")

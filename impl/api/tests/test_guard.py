@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.access import bucket as registers
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
@@ -26,6 +25,7 @@ from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
 from impl.config.settings import S3Settings
 from impl.environment import RealClock
+from impl.services.rules import bucket as registers
 
 CASES = (("GET", "s3:GetObject"), ("HEAD", "s3:GetObject"), ("PUT", "s3:PutObject"), ("DELETE", "s3:DeleteObject"))
 

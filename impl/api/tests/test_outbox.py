@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.bucket import Bucket, Documents
 from impl.api.tests.double import NodeDouble, Written
 from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.protocol.change import NO_CONDITION
 from impl.services.objects.writers import Writers
 from impl.services.outbox.entries import ABANDON_MS, UNCONFIRMED_MAX, Origin
+from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.notification import NotificationConfiguration, Subscription
 
 PATH = "bucket/key"

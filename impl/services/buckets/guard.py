@@ -28,14 +28,12 @@ from typing import Final
 
 import msgspec
 
-from impl.access.bucket import Bucket, creation_id_of, of_head, path_of
-from impl.api.http.body import BodyStream
-from impl.api.s3.call import Call, object_path
-from impl.api.s3.wire.errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.model import NULL_VERSION, Head, Stored
 from impl.node.interface import Made, ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition
+from impl.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
+from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_head, path_of
 
 DELETING: Final = "deleting"
 """The attribute that marks a bucket as about to be deleted."""
@@ -119,15 +117,6 @@ class BucketGuard:
             return False
         found = await self._node.list(object_path(bucket, ""), 1, None, False, with_older=True)
         return not found.items
-
-    async def check(self, call: Call) -> None:
-        """After a streamed body, check that the bucket is still the same. Raises NoSuchBucket.
-
-        This only protects the next bucket of that name: a client that may change the old one must not change the new
-        one by sending its body slowly. Call it before acting on the content of a body.
-        """
-        if isinstance(call.request.body, BodyStream):
-            await self.require_same(call.found)
 
     async def require_same(self, bucket: Bucket) -> None:
         """Raises NoSuchBucket if the bucket was deleted, even if another now has its name."""

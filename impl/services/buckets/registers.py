@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Final
 
-from impl.access import bucket as registers
-from impl.access.bucket import Bucket
 from impl.errors import Conflict, NeverWritten
 from impl.model import Stored
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket
 
 TRIES_MAX: Final = 8
 

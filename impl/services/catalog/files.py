@@ -8,24 +8,23 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
-from impl.api.http.body import WholeBody
-from impl.api.native.guard import BucketGuard
 from impl.environment import Random
-from impl.model import INLINE_BODY_BYTES_MAX, PATH_BYTES_MAX, Head
+from impl.model import INLINE_BODY_BYTES_MAX, PATH_BYTES_MAX, Head, WholeBody
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.buckets.guard import BucketGuard
 from impl.services.catalog.entries import is_within
 from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import Encryption
 from impl.services.encryption.streams import Content
-from impl.services.objects.deletes import delete_current
 from impl.services.objects.quotas import Quotas
+from impl.services.objects.versions import delete_current
 from impl.services.objects.writers import Writers
 from impl.services.outbox.entries import Origin
 from impl.services.registers import walk
+from impl.services.rules.bucket import Bucket
 
 SCHEME: Final = "s3://"
 METADATA_BYTES_MAX: Final = 32 * 1024 * 1024

@@ -69,7 +69,7 @@ async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
 
 async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:
     """The node that moves the due time does the work."""
-    from impl.api.iceberg.operations.maintenance import maintain  # late: it needs pyiceberg
+    from impl.services.catalog.compaction import maintain  # late: it needs pyiceberg
 
     async def take(transaction: Transaction[Entry]) -> Schedule | None:
         entry = await transaction.get(path)

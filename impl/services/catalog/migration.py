@@ -7,9 +7,9 @@ import msgspec
 from impl.model import SYSTEM_START
 from impl.protocol.change import Condition
 from impl.services.catalog.entries import BLANK, Entry, Name
-from impl.services.catalog.store import Transaction, whole_body
+from impl.services.catalog.store import Transaction
 from impl.services.catalog.warehouse import Warehouse
-from impl.services.registers import walk
+from impl.services.registers import walk, whole_body
 
 OLD_START: Final = SYSTEM_START + "iceberg/"
 REMEMBERED_MAX: Final = 10_000

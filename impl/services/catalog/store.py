@@ -13,16 +13,14 @@ from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from impl.api.http.body import WholeBody
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
-from impl.model import SYSTEM_START, Attributes, Head, attribute
+from impl.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.catalog.errors import CatalogError, CommitFailed
-from impl.services.path_queues import PathQueues
-from impl.services.registers import walk
+from impl.services.registers import PathQueues, live_head, walk, whole_body
 
 START: Final = SYSTEM_START + "i/"
 RECORDS: Final = START + "_transactions/"
@@ -185,7 +183,7 @@ class Store(Generic[V]):
             return
         if path.startswith(RECORDS):
             await self._delete(path, _PENDING)
-            if (record := await self._live(path)) is not None:
+            if (record := await live_head(self._node, path)) is not None:
                 await self._complete(path, await self._paths_of(path, record))
         elif attribute(head.attributes, _STATUS) == "dropped":
             await self._delete(path, head.etag or "")
@@ -220,13 +218,13 @@ class Store(Generic[V]):
     async def _read(self, path: str, is_writer: bool = True) -> tuple[str, _State[V]]:
         """The etag of a register ("" if it is absent) and its state. Spec: Notice and Resolve."""
         for _ in range(ATTEMPTS_MAX):
-            if (head := await self._live(path)) is None:
+            if (head := await live_head(self._node, path)) is None:
                 return "", _State()
             await reserve(path, DECODED_FACTOR * head.size_bytes)
             etag, cell = head.etag or "", self._decode(await whole_body(self._node, path, head))
             if cell.intent is None:
                 return etag, cell.state
-            record = await self._live(cell.record)
+            record = await live_head(self._node, cell.record)
             if record is None or record.etag == _COMMITTED:
                 await self._swap(path, etag, _Cell(cell.state if record is None else cell.intent))
             elif is_writer:
@@ -240,16 +238,12 @@ class Store(Generic[V]):
         deadline_s = self._clock.monotonic_s() + TIMEOUT_S * len(await self._paths_of(path, record))
         while self._clock.monotonic_s() < deadline_s:
             await self._clock.sleep(PAUSE_S)
-            if (now := await self._live(path)) is None or now.etag != _PENDING:
+            if (now := await live_head(self._node, path)) is None or now.etag != _PENDING:
                 return
         self.counts["aborted"] += await self._delete(path, _PENDING)
 
     async def _paths_of(self, path: str, record: Head) -> list[str]:
         return msgspec.msgpack.decode(await whole_body(self._node, path, record), type=list[str])
-
-    async def _live(self, path: str) -> Head | None:
-        head = await self._node.head(path)
-        return None if head is None or head.deleted else head
 
     async def _swap(self, path: str, etag: str, cell: _Cell[V]) -> bool:
         if cell.intent is not None:
@@ -276,13 +270,6 @@ class Store(Generic[V]):
 
     async def _delete(self, path: str, etag: str) -> bool:
         return (await self._node.delete(path, condition=Condition("etag_is", etag), write_id=None)).outcome != "refused"
-
-
-async def whole_body(node: ObjectNode, path: str, head: Head) -> bytes:
-    """The body of a register, inline or not."""
-    if head.body is not None:
-        return head.body
-    return b"".join([bytes(piece) async for piece in node.body(path, head, 0, head.size_bytes)])
 
 
 async def _undo(transaction: Transaction[V]) -> None:

@@ -13,13 +13,12 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.errors import InvalidAccessKeyId
 from impl.access.iam.directory import Directory
 from impl.access.iam.sessions import Session
 from impl.access.policy_conditions import RequestProperties
 from impl.errors import AmberioError, NeverWritten
+from impl.s3_errors import InvalidAccessKeyId
 from impl.services.buckets.registers import read_bucket
 from impl.services.catalog.entries import Entry, Name, decoded, encoded
 from impl.services.catalog.errors import Forbidden, NoSuchWarehouse
@@ -27,7 +26,8 @@ from impl.services.catalog.files import SCHEME, Files, Objects
 from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.metrics import LakehouseMetrics
 from impl.services.catalog.store import START, Store
-from impl.services.path_queues import PathQueues
+from impl.services.registers import PathQueues
+from impl.services.rules.bucket import Bucket
 from impl.workers.pool import Workers
 
 Host = TypeVar("Host", bound=JobFiles)
@@ -105,7 +105,7 @@ class Warehouse:
         return SCHEME + self.bucket.name
 
     @cached_property
-    def authorizer(self) -> Authorizer:
+    def authorizer(self) -> Authorizer[Bucket]:
         """The caller's own rights in the bucket."""
         return Authorizer(self.identity, self.bucket, self.properties, self.identity.root or self.catalog.is_open)
 

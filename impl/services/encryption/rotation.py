@@ -8,7 +8,7 @@ archive, was found not to need it. A path that fails is named and retried, and d
 """
 
 import asyncio
-from collections.abc import Collection, Iterator
+from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice, product
@@ -32,21 +32,19 @@ from impl.errors import (
     NoSuchMasterKey,
     NotArchived,
     NotReady,
-    Overloaded,
 )
 from impl.keys.cluster_keys import Canary, ClusterKeys, State, Use
 from impl.keys.master import MasterKeys, key_ids_in
-from impl.model import ENVELOPE, SYSTEM_START, Attributes, Head, head_of
+from impl.model import CONTROL_START, ENVELOPE, SYSTEM_START, UPLOADS_START, Attributes, Head, head_of
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.services.encryption.envelope import envelope_of
-from impl.services.encryption.sealed import PREFIXES, sealed_in, walk_sealed
 from impl.services.encryption.service import key_name
 from impl.services.outbox.registers import Outboxes
-from impl.services.stores import require_complete
+from impl.services.registers import amend_version
+from impl.services.stores import require_complete, walk_stores
 
 PAGE: Final = 256
-TRIES_MAX: Final = 16
 AGAIN_S: Final = 2.0
 BLOCKED_AGAIN_S: Final = 30.0
 FAILURES_MAX: Final = 2
@@ -56,6 +54,8 @@ FAILED_PATHS_MAX: Final = 1000
 NAMED_MAX: Final = 20
 IMPORT_RECORDED: Final = SYSTEM_START + "import-keys"
 """A register that exists once the canary has the keys of all imported objects."""
+PREFIXES: Final = (CONTROL_START, UPLOADS_START, "")
+"""Where sealed secrets can be. Uploads come before the objects that they become."""
 
 log = structlog.get_logger(__name__)
 
@@ -139,10 +139,7 @@ class Rotation(Collector):
         key_ids = [key_id for key_id, use in (await self.keys.canary()).items() if use.state != "active"]
         versions = []
         for version in head.versions:
-            old = _sealed_by(key_ids, path, version.attributes)
-            new = {name: await self.keys.resealed(value) for name, value in old}
-            attributes = tuple((name, new.get(name, value)) for name, value in version.attributes)
-            versions.append(replace(version, attributes=attributes))
+            versions.append(replace(version, attributes=await self._resealed(key_ids, path, version.attributes)))
         return head_of(head.generation, tuple(versions), head.recent, head.updated_at_ms)
 
     async def look(self) -> None:
@@ -262,27 +259,20 @@ class Rotation(Collector):
                 raise Conflict("its copy in the archive still needs the key; write the object again, or delete it")
 
     async def _reseal(self, store: ObjectNode, path: str, version_id: int, key_ids: Collection[str]) -> None:
-        for _ in range(TRIES_MAX):
-            head = await store.head(path)
-            version = None if head is None else head.at(version_id)
-            if version is None or not (old := _sealed_by(key_ids, path, version.attributes)):
-                return
+        async def edit(attributes: Attributes) -> Attributes | None:
             try:
-                new = {name: await self.keys.resealed(value) for name, value in old}
+                resealed = await self._resealed(key_ids, path, attributes)
             except BadSeal as error:
                 log.error("not resealed", path=path, reason=str(error))  # no key opens it, so it needs none
-                return
-            written = await store.amend(
-                path,
-                condition=Condition("generation_is", generation=version.generation),
-                write_id=None,
-                version=version_id,
-                attributes=tuple((name, new.get(name, value)) for name, value in version.attributes),
-            )
-            if written.outcome != "refused":
-                self.resealed += 1
-                return
-        raise Overloaded(f"{path!r} is written too often for its key to be rotated")
+                return None
+            return resealed if _sealed_by(key_ids, path, attributes) else None
+
+        if await amend_version(store, path, version_id, edit):
+            self.resealed += 1
+
+    async def _resealed(self, key_ids: Collection[str], path: str, attributes: Attributes) -> Attributes:
+        new = {name: await self.keys.resealed(value) for name, value in _sealed_by(key_ids, path, attributes)}
+        return tuple((name, new.get(name, value)) for name, value in attributes)
 
 
 async def _is_needed_by_archive(store: ObjectNode, path: str, key_ids: Collection[str]) -> bool:
@@ -296,3 +286,18 @@ def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> A
 
 def _moved(canary: Canary, key_ids: Collection[str], state: State, retired_ms: int = 0) -> Canary:
     return canary | {key_id: Use(canary[key_id].name, state, retired_ms) for key_id in key_ids}
+
+
+def sealed_in(path: str, attributes: Attributes) -> Attributes:
+    """The attributes that are an envelope or a sealed secret. A client's metadata never is, whatever it looks like."""
+    is_control = path.startswith(CONTROL_START)
+    return tuple(pair for pair in attributes if pair[0] == ENVELOPE or (is_control and key_ids_in(*pair)))
+
+
+async def walk_sealed(node: ObjectNode) -> AsyncIterator[tuple[str, str, str]]:
+    """The path, name and value of each such attribute, of all versions in all stores. Raises what a list does."""
+    for prefix in PREFIXES:
+        async for _, path, head in walk_stores(node, prefix):
+            for version in head.versions:
+                for name, value in sealed_in(path, version.attributes):
+                    yield path, name, value

@@ -8,8 +8,6 @@ from typing import Final
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 from msgspec.structs import replace
 
-from impl.access.bucket import Bucket
-from impl.access.errors import AccessDenied, InvalidRequest
 from impl.environment import Random, RealRandom
 from impl.errors import KeyUnavailable, NoSuchMasterKey
 from impl.keys.cluster_keys import ClusterKeys
@@ -18,9 +16,11 @@ from impl.keys.settings import DEFAULT_KEY, KEY_NAME
 from impl.keys.vault import Vault
 from impl.model import Attributes, Head, Stored
 from impl.node.interface import BodySource, ObjectNode
+from impl.s3_errors import AccessDenied, InvalidRequest
 from impl.services.encryption.envelope import DataKey, Envelope, Method, envelope_of
 from impl.services.encryption.frames import runs_of
 from impl.services.encryption.streams import Content, Encrypting
+from impl.services.rules.bucket import Bucket
 
 WHOLE: Final = 0
 """The number of the only segment of a body that is not uploaded in parts."""

@@ -6,7 +6,6 @@ As in S3, this is best effort: records wait in memory, so a node that is killed 
 import asyncio
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -17,22 +16,19 @@ from msgspec.structs import replace
 from impl.access.acl import LOG_SERVICE
 from impl.access.arns import resource_of
 from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.access.principal import of_service
-from impl.api.http.body import WholeBody
-from impl.api.http.exchange import Request
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.wire.errors import AccessDenied
-from impl.api.s3.wire.names import Target
 from impl.environment import Clock
 from impl.errors import AmberioError
+from impl.model import WholeBody
 from impl.protocol.change import Condition
+from impl.s3_errors import AccessDenied
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.service import Encryption
-from impl.services.jobs.log_records import Served, record
 from impl.services.outbox.entries import Origin
 from impl.services.rules.access_logs import LoggingEnabled
+from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import DAY_MS
 
 BUFFER_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -56,13 +52,10 @@ class _Stream(NamedTuple):
 class AccessLogs:
     """The access logs of one node. `records` counts those written and those dropped."""
 
-    def __init__(
-        self, buckets: Buckets, encryption: Encryption, clock: Clock, target_of: Callable[[Request], Target]
-    ) -> None:
+    def __init__(self, buckets: Buckets, encryption: Encryption, clock: Clock) -> None:
         self._buckets = buckets
         self._encryption = encryption
         self._clock = clock
-        self._target_of = target_of
         self._open: defaultdict[_Stream, bytearray] = defaultdict(bytearray)
         self._closed: dict[str, tuple[_Stream, bytes]] = {}
         self._held_bytes = 0
@@ -71,19 +64,27 @@ class AccessLogs:
         self._is_full = asyncio.Event()
         self.records: Counter[tuple[str]] = Counter()
 
-    async def add(self, served: Served) -> None:
-        """Record a request if its bucket asks for that. One that was denied has not read its bucket yet."""
-        request = served.request
-        with suppress(AmberioError):  # there is no such bucket
-            about = self._target_of(request)
-            if about.bucket is not None:
-                self._add(request.bucket or await self._buckets.require(about.bucket), about.key, served)
-
     async def rest(self) -> None:
         """Wait until it is time to flush."""
         with suppress(TimeoutError):
             async with asyncio.timeout(self._buckets.writers.settings.access_logs_every_s):
                 await self._is_full.wait()
+
+    def add(self, bucket: Bucket, line: bytes) -> None:
+        """Record a request if its bucket asks for that."""
+        if (to := bucket.documents.logging) is None:
+            return
+        if self._held_by_owner[bucket.owner] > BUFFER_BYTES_MAX - self._held_bytes:
+            self.records["dropped",] += 1
+            return
+        now_ms = self._clock.now_ms()
+        source = f"{bucket.owner or 'anonymous'}/{bucket.region}/{bucket.name}"
+        self._open[_Stream(bucket.owner, bucket.name, source, to, now_ms // DAY_MS)] += line
+        self._held_bytes += len(line)
+        self._held_by_owner[bucket.owner] += len(line)
+        self._new_bytes += len(line)
+        if self._new_bytes >= FLUSH_BYTES:
+            self._is_full.set()
 
     async def flush(self) -> None:
         """Write all records. A log that cannot be written now keeps its key for the next try."""
@@ -101,22 +102,6 @@ class AccessLogs:
             self._held_bytes -= len(body)
             self._held_by_owner[stream.owner] -= len(body)
             self.records[outcome,] += body.count(b"\n")
-
-    def _add(self, bucket: Bucket, key: str | None, served: Served) -> None:
-        if (to := bucket.documents.logging) is None:
-            return
-        if self._held_by_owner[bucket.owner] > BUFFER_BYTES_MAX - self._held_bytes:
-            self.records["dropped",] += 1
-            return
-        now_ms = self._clock.now_ms()
-        line = record(bucket, key, served, now_ms, self._buckets.writers.node.node_id)
-        source = f"{bucket.owner or 'anonymous'}/{bucket.region}/{bucket.name}"
-        self._open[_Stream(bucket.owner, bucket.name, source, to, now_ms // DAY_MS)] += line
-        self._held_bytes += len(line)
-        self._held_by_owner[bucket.owner] += len(line)
-        self._new_bytes += len(line)
-        if self._new_bytes >= FLUSH_BYTES:
-            self._is_full.set()
 
     def _close_all(self) -> None:
         now = datetime.fromtimestamp(self._clock.now_ms() // 1000, UTC)

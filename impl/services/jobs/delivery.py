@@ -1,9 +1,15 @@
-"""The interface through which jobs reach the operator's targets. The server and the simulator each implement it."""
+"""What jobs send to the operator's targets, and the client that sends it, which the simulator replaces."""
 
 from collections.abc import AsyncGenerator, Callable, Mapping
+from datetime import UTC, datetime
 from typing import NamedTuple, Protocol
+from urllib.parse import quote_plus
+
+import msgspec
 
 from impl.config.rules import Target
+from impl.model import NULL_VERSION
+from impl.services.outbox.entries import Delivery, Entry
 
 
 class Body(NamedTuple):
@@ -38,3 +44,38 @@ class DeliveryClient(Protocol):
 
     async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
         """Send a signed request to an S3 store. `url` is the path and the query, percent-encoded."""
+
+
+def message(path: str, entry: Entry, delivery: Delivery, region: str) -> bytes:
+    """The JSON for a confirmed change ("Event message structure", Amazon S3 User Guide).
+
+    Its sequencer orders the events of a key. The time comes first in it, because generations repeat after a restore or
+    a rebuild.
+    """
+    assert entry.applied is not None
+    applied, origin = entry.applied, entry.origin
+    bucket, _, key = path.partition("/")
+    sequencer = f"{applied.at_ms:012X}{applied.generation:016X}"
+    about: dict[str, object] = {"key": quote_plus(key, safe="/"), "sequencer": sequencer}
+    if not applied.deleted:
+        about |= {"size": applied.size_bytes, "eTag": applied.etag}
+    if applied.version != NULL_VERSION:
+        about["versionId"] = str(applied.version)
+    at = datetime.fromtimestamp(entry.time_ms // 1000, UTC)
+    record = {
+        "eventVersion": "2.1",
+        "eventSource": "aws:s3",
+        "awsRegion": region,
+        "eventTime": f"{at:%Y-%m-%dT%H:%M:%S}.{entry.time_ms % 1000:03}Z",
+        "eventName": entry.event,
+        "userIdentity": {"principalId": origin.account or "Anonymous"},
+        "requestParameters": {"sourceIPAddress": origin.address},
+        "responseElements": {"x-amz-request-id": origin.request_id, "x-amz-id-2": entry.id},
+        "s3": {
+            "s3SchemaVersion": "1.0",
+            "configurationId": delivery.rule,
+            "bucket": {"name": bucket, "ownerIdentity": {"principalId": entry.owner}, "arn": f"arn:aws:s3:::{bucket}"},
+            "object": about,
+        },
+    }
+    return msgspec.json.encode({"Records": [record]})

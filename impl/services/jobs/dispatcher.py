@@ -14,15 +14,14 @@ import structlog
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.wire.errors import NoSuchBucket
 from impl.background import BackgroundTask
 from impl.environment import Clock
 from impl.errors import AmberioError, TargetUnavailable
-from impl.services.jobs.delivery import DeliveryClient
-from impl.services.jobs.messages import message
+from impl.s3_errors import NoSuchBucket
+from impl.services.buckets.service import Buckets
+from impl.services.jobs.delivery import DeliveryClient, message
 from impl.services.jobs.replicator import Replicator
-from impl.services.outbox import pending
+from impl.services.objects import events
 from impl.services.outbox.entries import ABANDON_MS, Delivery, Entry, delivered, next_for
 from impl.services.outbox.registers import START, Waiting
 from impl.services.registers import is_ours
@@ -170,4 +169,4 @@ class Dispatcher:
             return delivery.target in self._targets
         if bucket.creation_id != entry.creation_id and bucket.owner != entry.owner:
             return False  # or it would pass for a change of the next owner's bucket, and count towards its backlog
-        return pending.is_still_wanted(bucket.documents, delivery)
+        return events.is_still_wanted(bucket.documents, delivery)

@@ -14,19 +14,18 @@ from typing import Final
 
 import structlog
 
-from impl.access.bucket import START, Bucket
-from impl.api.s3.bucket.buckets import Buckets
 from impl.errors import AmberioError
 from impl.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
 from impl.node.interface import Listing, Written
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.protocol.retention import Clearance, lock_of, may_remove
 from impl.protocol.tiering import EVICT_AFTER
-from impl.services.objects.deletes import delete_current
+from impl.services.buckets.service import Buckets
+from impl.services.objects.events import LIFECYCLE
 from impl.services.objects.uploads import UploadRegisters, start_of
-from impl.services.objects.versions import VERSIONS_MAX, metadata_bytes
-from impl.services.outbox.pending import LIFECYCLE
+from impl.services.objects.versions import VERSIONS_MAX, delete_current, metadata_bytes
 from impl.services.registers import is_ours, walk
+from impl.services.rules.bucket import START, Bucket
 from impl.services.rules.lifecycle import STORAGE_CLASS, Schedule, Step
 from impl.services.rules.replication import STATUS
 

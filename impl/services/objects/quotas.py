@@ -14,13 +14,13 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.access.bucket import Bucket, Quota
 from impl.environment import Clock
 from impl.errors import AmberioError, QuotaExceeded
 from impl.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START
 from impl.node.interface import BodySource, Node
 from impl.services.objects.spool import spooled
 from impl.services.registers import walk
+from impl.services.rules.bucket import Bucket, Quota
 
 FRESH_S: Final = 5.0
 """A measurement is used for this long, or for REST times as long as it took."""

@@ -19,12 +19,12 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
 
-from impl.access.bucket import Bucket, creation_id_of, path_of
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
 from impl.services.registers import is_ours, walk
+from impl.services.rules.bucket import Bucket, creation_id_of, path_of
 
 DELETE_CONCURRENCY: Final = 16
 _PAGE: Final = 1000

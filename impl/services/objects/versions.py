@@ -1,4 +1,4 @@
-"""Version ids, blob ids, and the limits on versions, for all APIs. Pure.
+"""Versions, for all APIs: their ids, their limits, and deletes that name none.
 
 A blob id (docs/reference/native-api.md) identifies a version of a path. It is a ULID: 48 bits of time in milliseconds
 and 80 bits of anything, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The time is
@@ -10,8 +10,11 @@ from typing import Final
 import xxhash
 from ulid import ULID
 
-from impl.model import NULL_VERSION, STATE_START, Attributes, Head
-from impl.protocol.change import recorded
+from impl.errors import InvalidArgument
+from impl.model import NULL_VERSION, STATE_START, WHOLE_OBJECT, Attributes, Head
+from impl.node.interface import ObjectNode, Written
+from impl.protocol.change import Condition, recorded
+from impl.services.rules.bucket import Bucket
 
 NULL: Final = "null"
 VERSIONS_MAX: Final = 1000
@@ -62,3 +65,34 @@ def no_room_for_metadata(head: Head | None) -> str | None:
 def metadata_bytes(attributes: Attributes) -> int:
     """The size of a version's headers, tags and ACL. Its state does not count, so that it can always be locked."""
     return sum(len(name) + len(value) for name, value in attributes if name[0] != STATE_START)
+
+
+async def delete_current(
+    node: ObjectNode, bucket: Bucket, path: str, *, condition: Condition, write_id: str | None
+) -> Written:
+    """Delete the current object: with a delete marker if the bucket has versioning, otherwise permanently.
+
+    Even without versioning a path may have versions, written through the native API before the bucket existed. Removing
+    the null version would then expose an older one, and nobody asked to destroy those. So the path gets a delete
+    marker, as in S3 when versioning is suspended. Raises what `add_delete_marker` does.
+    """
+    if bucket.versioning:
+        return await add_delete_marker(
+            node, path, condition=condition, write_id=write_id, versioned=bucket.is_versioned
+        )
+    return await node.delete(path, condition=condition, write_id=write_id, version=WHOLE_OBJECT)
+
+
+async def add_delete_marker(
+    node: ObjectNode, path: str, *, condition: Condition, write_id: str | None, versioned: bool
+) -> Written:
+    """Write a delete marker, as a new version if `versioned`.
+
+    An object can always be deleted. Raises InvalidArgument for another marker on top of a marker where there are
+    VERSIONS_MAX versions.
+    """
+    if versioned:
+        head = await node.head(path)
+        if head is not None and head.marker and (fault := no_room(head, 0, write_id)) is not None:
+            raise InvalidArgument(fault)
+    return await node.mark(path, condition=condition, write_id=write_id, versioned=versioned)

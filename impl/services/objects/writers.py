@@ -10,22 +10,20 @@ from typing import Any, NotRequired, TypedDict, Unpack, cast
 
 from msgspec.structs import replace
 
-from impl.access.bucket import Bucket
-from impl.api.http.body import WholeBody
-from impl.api.http.exchange import Request
-from impl.api.s3.wire.errors import NoSuchVersion, PreconditionFailed
 from impl.config.rules import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import NULL_VERSION, Applied, Attributes, Stored, with_attribute
+from impl.model import NULL_VERSION, Applied, Attributes, Stored, WholeBody, with_attribute
 from impl.node.interface import BodySource, ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
 from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.s3_errors import NoSuchVersion, PreconditionFailed
+from impl.services.objects import events
 from impl.services.objects.versions import spelled
-from impl.services.outbox import pending
 from impl.services.outbox.entries import Entry, Origin, announced, finished, withdrawn
 from impl.services.outbox.registers import Outboxes
-from impl.services.path_queues import PathQueues
+from impl.services.registers import PathQueues
+from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import Subject
 from impl.services.rules.replication import LATEST_HEADER, STATUS, Stamp
 
@@ -40,15 +38,13 @@ class Writers:
         self.turns = PathQueues()
         self.congested: Collection[str] = ()
 
-    def into(self, bucket: Bucket | None, by: Request | Origin, stamp: Stamp | None = None) -> ObjectNode:
-        """The node, for changing objects of this bucket. `stamp` marks the changes as replicated."""
+    def into(self, bucket: Bucket | None, by: Origin) -> ObjectNode:
+        """The node, for changing objects of this bucket."""
         if bucket is None:
             return self.node
         rules = bucket.documents
-        if not (rules.object_lock or rules.notification or rules.replication or stamp):
+        if not (rules.object_lock or rules.notification or rules.replication or by.stamp):
             return self.node
-        if isinstance(by, Request):
-            by = Origin(by.operation or "", by.request_id, by.account, by.source_ip, stamp)
         return cast(ObjectNode, _Writer(self, bucket, by))
 
 
@@ -151,9 +147,9 @@ class _Writer:
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> Entry | None:
         """The entry for a change; None if no target is owed it."""
-        event = pending.event_of(operation, self._origin)
+        event = events.event_of(operation, self._origin)
         subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
-        if event is None or not (deliveries := tuple(pending.deliveries(self._bucket.documents, event, subject))):
+        if event is None or not (deliveries := tuple(events.deliveries(self._bucket.documents, event, subject))):
             return None
         unique, now_ms = self._outboxes.new_id(), self._node.quorum_time().latest_ms
         write_id, bucket = terms["write_id"] or unique, self._bucket

@@ -1,4 +1,4 @@
-"""The rules that owners give their buckets, and what they mean for an object. Pure.
+"""A bucket's configuration, and what its rules mean for an object. Pure.
 
-Each is a struct with the shape and the names of S3's document, which a bucket's register keeps as JSON.
+Each rule is a struct with the shape and the names of S3's document, which the bucket's register keeps as JSON.
 """

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from sqlglot import exp
 
-from impl.services.select.request import QueryFault
+from impl.services.select.query import QueryFault
 from impl.services.select.values import MISSING, NUMBERS, Name, is_null, member, number, text, timestamp
 
 Node = Any

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.services.select.request import Csv, CsvInput, Job, JsonOutput, Output, QueryFault
+from impl.services.select.query import Csv, CsvInput, Job, JsonOutput, Output, QueryFault
 from impl.services.select.values import MISSING, Fields, Row, text
 
 RECORD_BYTES_MAX: Final = 1024 * 1024

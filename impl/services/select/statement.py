@@ -9,7 +9,7 @@ import sqlglot
 from sqlglot import exp
 
 from impl.services.select.expressions import Compiler, Node, unsupported
-from impl.services.select.request import QueryFault
+from impl.services.select.query import QueryFault
 from impl.services.select.values import MISSING, Name, Row, is_null, member, number, row_of
 
 _STEP: Final = re.compile(

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.services.select.request import QueryFault
+from impl.services.select.query import QueryFault
 
 MISSING: Final = msgspec.UNSET
 """The value of a field that a record lacks. It counts as NULL, but is left out of JSON."""

@@ -10,7 +10,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 from impl.access.iam.sessions import Session
-from impl.api.http.exchange import Request
+from impl.access.policy_conditions import RequestProperties
 from impl.errors import NeverWritten
 from impl.model import SYSTEM_START, Attributes
 from impl.services.catalog.entries import Name, encoded
@@ -151,14 +151,13 @@ class Registry:
         share = await self.shares.find(name)
         return share if share is not None and recipient.shares.get(share.name) == share.id else None
 
-    async def warehouse(self, bucket: str, key: Session, request: Request) -> Warehouse:
+    async def warehouse(self, bucket: str, key: Session, properties: RequestProperties) -> Warehouse:
         """A bucket as a key's holder may use it from where the request comes."""
-        properties = request.properties(self.catalog.clock.now_ms(), self.catalog.region)
         return await self.catalog.open(bucket, await self.catalog.holder_of(key), properties)
 
-    async def open(self, table: SharedTable, request: Request) -> tuple[Files, str]:
+    async def open(self, table: SharedTable, properties: RequestProperties) -> tuple[Files, str]:
         """A table's directory, and the location of its metadata if it is Iceberg's. Raises AccessDenied, Forbidden."""
-        warehouse = await self.warehouse(table.bucket, table.key, request)
+        warehouse = await self.warehouse(table.bucket, table.key, properties)
         files, metadata, creation_id = await source(warehouse, table.iceberg, table.location)
         if (creation_id, files.directory) != (table.creation_id, table.location):
             raise Forbidden(f"{table.schema}.{table.name} was moved or replaced; the provider must share it again")

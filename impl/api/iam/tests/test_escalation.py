@@ -18,7 +18,6 @@ import pytest
 
 from impl.access.arns import account_id
 from impl.access.credentials import Identity
-from impl.access.errors import AccessDenied
 from impl.access.iam.records import AccessKey
 from impl.access.iam.store import START
 from impl.access.tests.policies import S3, Statement, allow, deny, document
@@ -27,6 +26,7 @@ from impl.api.iam.operations import ROWS
 from impl.api.iam.tests.rig import ISSUER, OWNER, Iam, arn, may, trusting
 from impl.errors import AmberioError
 from impl.model import Head
+from impl.s3_errors import AccessDenied
 
 Move = tuple[str, dict[str, str]]
 

@@ -1,49 +1,21 @@
-"""Commits: to a table, to a view, or to several tables at once. Metadata is in the bucket before a commit names it."""
+"""The operations that commit: to a table, to a view, or to several tables at once."""
 
-import re
-import uuid
-from collections.abc import Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
-import structlog
-from msgspec.structs import replace
 
 from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
-from impl.services.catalog.entries import Entry, dotted
-from impl.services.catalog.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
-from impl.services.catalog.files import Files
-from impl.services.catalog.formats import jobs, rebase, tables
-from impl.services.catalog.formats.tables import Change, Json
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.commits import Version, admitted, after_commit, apply, current
+from impl.services.catalog.entries import Entry
+from impl.services.catalog.errors import CatalogError
+from impl.services.catalog.formats.tables import Change
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
-from impl.services.encryption.envelope import Method
 
 TABLE_CONCURRENCY: Final = 100
-_VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")
-
-log = structlog.get_logger(__name__)
-
-
-class Version(NamedTuple):
-    """A metadata file. `totals` are for the metrics, where they are at hand.
-
-    `obsolete` are earlier metadata files, to be deleted once this one is committed.
-    """
-
-    location: str
-    content: bytes
-    totals: dict[str, int] | None = None
-    obsolete: Sequence[Files] = ()
-
-    @property
-    def fields(self) -> Json:
-        """Its part of an answer; a staged table has no location yet."""
-        return ({"metadata-location": self.location} if self.location else {}) | {"metadata": msgspec.Raw(self.content)}
 
 
 class _TableChange(Change, frozen=True, kw_only=True):
@@ -58,7 +30,7 @@ class _Changes(msgspec.Struct, frozen=True, rename="kebab"):
 async def update_table(call: Call) -> Response:
     """Change a table, or create a staged one."""
     resource, change = await call.resource(), call.body(Change)
-    version = await call.change(_admitted(resource, change).path, partial(apply, resource, change))
+    version = await call.change(admitted(resource, change).path, partial(apply, resource, change))
     if version is None:
         try:
             version = await current(await call.resource())
@@ -80,7 +52,7 @@ async def commit_transaction(call: Call) -> Response:
     changes = call.body(_Changes).table_changes
     if not 0 < len({change.identifier for change in changes}) == len(changes) <= TABLE_CONCURRENCY:
         raise CatalogError(f"a transaction changes 1 to {TABLE_CONCURRENCY} tables, each of them once")
-    named = [(_admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
+    named = [(admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
     async def apply_all(transaction: Transaction[Entry]) -> list[tuple[Resource, Version]]:
         """Drops the contents: the metadata of all tables together may be gigabytes."""
@@ -89,121 +61,3 @@ async def commit_transaction(call: Call) -> Response:
     for table, version in await call.change(min(table.path for table, _ in named), apply_all) or ():
         await after_commit(table, version)
     return NO_CONTENT
-
-
-async def after_commit(table: Resource, version: Version) -> None:
-    """Update the metrics, and delete the obsolete files. Never raises: the commit has succeeded."""
-    if version.totals is not None:
-        table.warehouse.catalog.metrics.observe(table.label, version.totals)
-    try:
-        for file in version.obsolete:
-            await file.delete(file.directory)
-    except AmberioError as error:
-        log.warning("old metadata files were not deleted", table=table.label, reason=str(error))
-
-
-async def current(resource: Resource) -> Version:
-    """The current metadata, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
-    return await read_version(await resource.metadata_file(), resource.entry.metadata_location)
-
-
-async def read_version(files: Files, location: str) -> Version:
-    """A metadata file. Writers can replace it, and it is pasted into answers, so it must be one JSON value."""
-    content = await files.read(location)
-    with tables.refusing(f"{location} is not JSON"):
-        msgspec.json.decode(content, type=msgspec.Raw)
-    return Version(location, content)
-
-
-async def apply(named: Resource, change: Change, transaction: Transaction[Entry]) -> Version:
-    """Add a commit to a transaction, and write its metadata. Raises CommitFailed if a requirement does not hold."""
-    resource = _admitted(await named.within(transaction), change)
-    catalog, action = resource.warehouse.catalog, f"Update{resource.kind.title()}"
-    now_ms = catalog.clock.now_ms()
-    if change.creates and resource.kind == "table" and (resource.found is None or resource.found.kind == "view"):
-        first = await catalog.run(partial(jobs.create_staged, change, now_ms), JobFiles())
-        return await _create_staged(resource, first, transaction)
-    files, entry = await resource.job_files("CreateTable" if change.creates else action), resource.entry
-    transaction.undo.append(files.discard)
-    rebased_list = f"{entry.location}/metadata/snap-rebased-{catalog.random.token()}.avro"
-    commit = jobs.Commit(entry, change, now_ms, _rebases_by_default(resource), rebased_list)
-    if (metadata := await catalog.run(partial(jobs.commit, commit), files)) is None:
-        return await current(resource)
-    if metadata.directory != entry.location:
-        resource = resource.having(relocated(resource, entry, metadata.directory))
-    return await publish(resource, action, metadata, transaction, files.encryption)
-
-
-def relocated(resource: Resource, entry: Entry, location: str) -> Entry:
-    """An entry at a location that the caller has chosen. Another key's schedule does not follow it there."""
-    resource.check_choice(location, resource.name)
-    resource.check_prefixes(location)
-    return replace(entry, location=location, is_managed=resource.warehouse.is_owner, schedule=None)
-
-
-async def publish(
-    resource: Resource,
-    action: str,
-    metadata: jobs.Metadata,
-    transaction: Transaction[Entry],
-    source: Method | None = None,
-) -> Version:
-    """Write a new metadata file, and have the entry name it. Spec: Begin, which must follow the entry's Read.
-
-    `source` is the encryption of the file that it replaces.
-    """
-    files, entry = await resource.files(action), resource.entry
-    number = int(found[1]) + 1 if (found := _VERSION.search(entry.metadata_location)) else 0
-    location = f"{entry.location}/metadata/{number:05}-{uuid.UUID(files.objects.random.token())}.metadata.json"
-    await files.write(location, metadata.content, source)
-    transaction.undo.append(partial(files.delete, location))
-    transaction.put(resource.path, replace(entry, metadata_location=location))
-    return Version(location, metadata.content, metadata.totals, [files.at(each) for each in metadata.obsolete])
-
-
-async def claim(resource: Resource, transaction: Transaction[Entry]) -> None:
-    """Take a free name, and count it in its namespace. Raises AlreadyExists, NoSuchNamespace, Forbidden."""
-    check_free(await resource.within(transaction))
-    await count(resource, 1, transaction)
-
-
-def check_free(resource: Resource) -> None:
-    """Raises AlreadyExists if a table or a view has this name."""
-    if (found := resource.found) is not None:
-        other = "" if found.kind == resource.kind else " with same name"
-        raise AlreadyExists(f"{found.kind.title()}{other} already exists: {dotted(resource.name)}")
-
-
-async def count(member: Resource, more: int, transaction: Transaction[Entry]) -> None:
-    """Count a member in or out. This makes quotas exact, and keeps a namespace from being dropped meanwhile."""
-    name = member.name[:-1]
-    if not name or (entry := await transaction.get(member.parent_path)) is None:
-        raise NoSuchNamespace(f"Namespace does not exist: {dotted(name)}")
-    if more > 0 and entry.members_max is not None and entry.members >= entry.members_max:
-        raise Forbidden(f"{dotted(name)} has reached its quota of {entry.members_max} tables and views")
-    transaction.put(member.parent_path, replace(entry, members=entry.members + more))
-
-
-def _admitted(resource: Resource, change: Change) -> Resource:
-    return resource.require(("Create" if change.creates else "Update") + resource.kind.title())
-
-
-async def _create_staged(table: Resource, metadata: jobs.Metadata, transaction: Transaction[Entry]) -> Version:
-    await claim(table, transaction)
-    location = metadata.directory
-    table.check_prefixes(location)
-    entry, staged = (
-        Entry("table", location=location, is_managed=True, creation_id=table.warehouse.catalog.random.token()),
-        table.warehouse.staged_path(table.name, location),
-    )
-    if await table.warehouse.catalog.store.get(staged) is not None and await transaction.get(staged) is not None:
-        transaction.put(staged, None)
-    else:
-        entry = relocated(table, entry, location)
-    return await publish(table.having(entry), "CreateTable", metadata, transaction)
-
-
-def _rebases_by_default(table: Resource) -> bool:
-    """The nearest namespace that has the property decides."""
-    values = [entry.properties[rebase.PROPERTY] for entry in table.ancestors if rebase.PROPERTY in entry.properties]
-    return bool(values) and values[-1].lower() == "true"

@@ -3,9 +3,7 @@
 All of it goes through `visible`. For a caller whom a data filter names, that is a filtered copy in another directory.
 """
 
-import hashlib
 import re
-from contextlib import suppress
 from functools import partial
 from typing import Final
 from urllib.parse import quote
@@ -15,9 +13,8 @@ import msgspec
 from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.operations import delegation
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
-from impl.api.iceberg.operations.commits import Version, read_version
+from impl.services.catalog.commits import Version, digest, read_version, visible
 from impl.services.catalog.entries import SEPARATOR, Entry
-from impl.services.catalog.errors import Forbidden, NoSuchFile
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Json
@@ -87,30 +84,6 @@ async def report_metrics(call: Call) -> Response:
     return NO_CONTENT
 
 
-async def visible(resource: Resource) -> tuple[Files, str]:
-    """The directory that the caller may read, and the location of its metadata. Raises AccessDenied, Forbidden."""
-    files, entry = await resource.files(f"Load{resource.kind.title()}"), resource.entry
-    if not resource.filters:
-        return files, entry.metadata_location
-    if files.identity is resource.warehouse.identity:
-        raise Forbidden(f"a data filter applies in {resource.label}, which needs a role or policy and a storage key")
-    copy = files.at(f"{copies_of(resource)}/{_digest(resource.filters, entry.metadata_location)}")
-    location = f"{copy.directory}/metadata/filtered.metadata.json"
-    async with resource.warehouse.catalog.copying.turn(location):
-        with suppress(NoSuchFile):
-            await copy.open(location)
-            return copy, location
-        job = partial(jobs.write_filtered, entry.metadata_location, resource.filters, copy.directory)
-        both = JobFiles(files.at(entry.metadata_location), copy, files)
-        await both.write(location, await resource.warehouse.catalog.run(job, both, is_long=True))
-    return copy, location
-
-
-def copies_of(table: Resource) -> str:
-    """The directory of a table's filtered copies. No namespace has this one (`slashed`)."""
-    return f"{table.base_location}/_filtered/{_digest(table.entry.location)}"
-
-
 async def loaded(call: Call, resource: Resource, files: Files, version: Version) -> Response:
     """The answer with a table or view, and the access to its files that the client asks for."""
     wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
@@ -135,8 +108,4 @@ def _delegation(call: Call) -> str:
 def _etag(call: Call, location: str) -> str:
     """It changes before the credentials in an answer expire."""
     period = call.catalog.clock.now_ms() // (delegation.LIFETIME_S * 1000 // 2) if _delegation(call) else 0
-    return f'"{_digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'
-
-
-def _digest(*values: object) -> str:
-    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()[:32]
+    return f'"{digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'

@@ -9,18 +9,9 @@ from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
-from impl.api.iceberg.operations.commits import (
-    Version,
-    check_free,
-    claim,
-    count,
-    current,
-    publish,
-    read_version,
-    relocated,
-)
 from impl.api.iceberg.operations.loading import loaded
-from impl.api.iceberg.operations.maintenance import to_purge
+from impl.services.catalog.commits import Version, check_free, claim, count, current, publish, read_version, relocated
+from impl.services.catalog.compaction import to_purge
 from impl.services.catalog.entries import Entry, Kind, dotted
 from impl.services.catalog.errors import AlreadyExists, CatalogError
 from impl.services.catalog.files import Files

@@ -1,92 +1,51 @@
-"""Buckets: each is a register at a system path, so creating and deleting one is as safe as any other write.
-
-`bucket.py` defines the content of the register, `configuration.py` the settings of its owner.
-"""
+"""The operations that create, delete and list buckets."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
 
-from impl.access import bucket as registers
 from impl.access.arns import S3_ARN, account_id
 from impl.access.authorizer import Authorizer, decide, not_authorized
-from impl.access.bucket import START, Bucket, Documents
-from impl.access.credentials import KeyRing
-from impl.access.iam.directory import Directory
 from impl.api.http.exchange import Response
 from impl.api.s3.bucket import listing
 from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.wire import acls, shapes, xml, xml_requests
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
+from impl.model import Stored
+from impl.node.interface import Written
+from impl.protocol.change import Condition
+from impl.s3_errors import (
     BucketAlreadyExists,
     BucketAlreadyOwnedByYou,
     IllegalLocationConstraintException,
     InvalidArgument,
     InvalidBucketName,
-    NoSuchBucket,
 )
-from impl.api.s3.wire.names import check_bucket_name
-from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
-from impl.environment import Clock
-from impl.model import Stored
-from impl.node.interface import ObjectNode, Written
-from impl.protocol.change import Condition
-from impl.services.buckets.guard import BucketGuard
-from impl.services.buckets.registers import write_bucket
-from impl.services.objects.quotas import Quotas
-from impl.services.objects.writers import Writers
-from impl.services.path_queues import PathQueues
+from impl.services.buckets.service import Buckets
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
-BUCKET_CONCURRENCY: Final = 1000
 _NAMESPACE: Final = "x-amz-bucket-namespace"
 _OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
 _ABSENT: Final = Condition("absent")
 
 
-class Buckets:
+class BucketOperations:
     """The buckets of the cluster, and the operations on them."""
 
-    def __init__(
-        self,
-        node: ObjectNode,
-        clock: Clock,
-        region: str,
-        keys: KeyRing,
-        writers: Writers,
-        *,
-        quotas: Quotas,
-        directory: Directory | None,
-    ) -> None:
-        self.directory = directory
-        self.writers = writers
-        self.guard = BucketGuard(node)
-        self.quotas = quotas
-        self.changes = PathQueues()
-        self._node = node
-        self._clock = clock
-        self._region = region
-        self._keys = keys
-
-    def writer(self, call: Call) -> ObjectNode:
-        """The node through which a request changes objects, so that the rules of its bucket apply."""
-        return self.writers.into(call.found, call.request, call.stamp)
-
-    async def require(self, name: str) -> Bucket:
-        """The current bucket of this name. Raises NoSuchBucket."""
-        head = await self._node.head(registers.path_of(name))
-        if head is None or head.deleted:
-            raise NoSuchBucket(BucketName=name)
-        return self._of_account(registers.of_head(name, head))
+    def __init__(self, buckets: Buckets) -> None:
+        self._buckets = buckets
+        self._node, self._clock, self._region = buckets.node, buckets.clock, buckets.region
 
     async def create(self, call: Call) -> Response:
         """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_made_again`."""
         name = call.bucket
         self._check_namespace(call)
         if await self._node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
-            await self.adopt(name)
+            await self._buckets.adopt(name)
         configuration = xml_requests.create_bucket_configuration(await call.document(required=False))
         region = configuration.location
         if region not in (None, self._region):
@@ -114,7 +73,7 @@ class Buckets:
                 attributes=registers.attributes(bucket),
             )
 
-        written = await (write(_ABSENT) if call.may_all else self.guard.create_empty(name, write))
+        written = await (write(_ABSENT) if call.may_all else self._buckets.guard.create_empty(name, write))
         if written.outcome == "refused":
             await self._made_again(bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
         call.request.written = written
@@ -129,23 +88,13 @@ class Buckets:
         if (namespace != "global" or _OF_AN_ACCOUNT.search(call.bucket)) and not call.bucket.endswith(suffix):
             raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
 
-    async def adopt(self, name: str) -> bool:
-        """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
-        try:
-            check_bucket_name(name)
-        except InvalidBucketName:
-            return False
-        bucket = registers.placeholder(name, self._clock.now_ms(), self._region)
-        await write_bucket(self._node, bucket, bucket.creation_id)
-        return True
-
     async def _made_again(self, wanted: Bucket, has_acl: bool) -> None:
         """For an existing bucket: raises BucketAlreadyExists, or BucketAlreadyOwnedByYou for one's own.
 
         In us-east-1 S3 answers 200 for one's own bucket, and tools rely on it. So do we in that region, unless the
         request asks for something that the bucket does not have.
         """
-        there = await self.require(wanted.name)
+        there = await self._buckets.require(wanted.name)
         if there.owner != wanted.owner:
             raise BucketAlreadyExists(BucketName=wanted.name)
         has_all = (not has_acl or there.acl == wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
@@ -153,11 +102,6 @@ class Buckets:
         has_all &= wanted.documents.ownership in ("", there.documents.ownership)
         if self._region != "us-east-1" or not has_all:
             raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
-
-    async def delete(self, call: Call) -> Response:
-        """DeleteBucket, if it is empty."""
-        await self.guard.delete(call.bucket, call.request.request_id, call.found.creation_id)
-        return Response(204)
 
     async def head(self, call: Call) -> Response:
         """HeadBucket."""
@@ -175,7 +119,7 @@ class Buckets:
             if not most:
                 raise InvalidArgument("max-buckets must be between 1 and 10000", ArgumentName="max-buckets")
         identity = call.verified.identity
-        buckets, more = await self._listed(prefix, after, most, self._shown_to(call))
+        buckets, more = await self._buckets.listed(prefix, after, most, self._shown_to(call))
         if arguments.get("bucket-region", self._region) != self._region:
             buckets, more = (), False
         token = listing.encode_token(buckets[-1].name) if more else None
@@ -196,34 +140,6 @@ class Buckets:
             bucket.owner == identity.owner
             and (bool(verdict) or Authorizer(identity, bucket, properties, may_all=False).may("s3:ListBucket"))
         )
-
-    async def _listed(
-        self, prefix: str, after: str | None, most: int | None, is_shown: Callable[[Bucket], bool]
-    ) -> tuple[Sequence[Bucket], bool]:
-        """The first `most` buckets to show after a name, and whether there are more."""
-        buckets: Sequence[Bucket] = ()
-        while most is None or len(buckets) <= most:
-            page = await self._node.list(
-                START + prefix, BUCKET_CONCURRENCY, None if after is None else START + after, False
-            )
-            found = (self._of_account(registers.of_head(path.removeprefix(START), head)) for path, head in page.items)
-            buckets = (*buckets, *filter(is_shown, found))
-            if page.next_after is None:
-                break
-            after = page.next_after.removeprefix(START)
-        return buckets[:most], most is not None and len(buckets) > most
-
-    def account_of(self, owner: str) -> str:
-        """The current account for an owner that a register names."""
-        return self._keys.keys.account_of(owner)
-
-    def is_root(self, owner: str) -> bool:
-        """Does a bucket with this owner belong to root keys alone?"""
-        return not owner or self._keys.keys.is_operator(owner)
-
-    def _of_account(self, bucket: Bucket) -> Bucket:
-        account = self.account_of(bucket.owner)
-        return bucket if account == bucket.owner else msgspec.structs.replace(bucket, owner=account)
 
     async def location(self, call: Call) -> Response:
         """GetBucketLocation. An empty location means us-east-1."""

@@ -9,27 +9,27 @@ from typing import Final
 
 import msgspec
 
-from impl.access import bucket as registers
 from impl.access.arns import account_id
 from impl.access.authorizer import check_owner
-from impl.access.bucket import Bucket, Tag
 from impl.api.http.exchange import Response
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, xml_response
 from impl.api.s3.wire import control, xml, xml_requests
 from impl.api.s3.wire.cors import check_rules
-from impl.api.s3.wire.errors import (
-    InvalidBucketState,
-    NoSuchCORSConfiguration,
-    NoSuchTagSet,
-    OperationAborted,
-)
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.environment import Clock
 from impl.errors import Overloaded
 from impl.model import Stored
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.s3_errors import (
+    InvalidBucketState,
+    NoSuchCORSConfiguration,
+    NoSuchTagSet,
+    OperationAborted,
+)
+from impl.services.buckets.service import Buckets
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket, Tag
 
 TRIES_MAX: Final = 64
 """How often a change is retried after a conflict with another node."""

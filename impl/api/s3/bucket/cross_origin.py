@@ -7,10 +7,10 @@ pages must be able to read refusals too.
 from collections.abc import Callable
 
 from impl.api.http.exchange import HeaderPairs, Request, Response
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire import cors
-from impl.api.s3.wire.errors import CorsForbidden, NoSuchBucket
 from impl.errors import AmberioError
+from impl.s3_errors import CorsForbidden, NoSuchBucket
+from impl.services.buckets.service import Buckets
 
 
 class CrossOrigin:

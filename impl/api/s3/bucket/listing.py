@@ -15,8 +15,8 @@ from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
 
-from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.s3.wire.names import KEY_BYTES_MAX
+from impl.s3_errors import InvalidArgument
 
 ENTRIES_MAX: Final = 1000
 PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1

@@ -7,12 +7,13 @@ import msgspec
 
 from impl.api.http.exchange import Response
 from impl.api.s3.bucket import listing
-from impl.api.s3.call import Call, object_path, owner_of, xml_response
+from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.wire import metadata, shapes, xml
-from impl.api.s3.wire.errors import InvalidArgument
 from impl.model import Head, Version
 from impl.node.interface import ObjectNode
+from impl.s3_errors import InvalidArgument
 from impl.services.objects.versions import spelled
+from impl.services.rules.bucket import object_path
 from impl.summary import Summary, attributes_in
 
 Versions = Sequence[tuple[str, "Listed"]]

@@ -9,7 +9,6 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.access.acl import PublicAccessBlockConfiguration
-from impl.access.bucket import Bucket
 from impl.access.iam.bindings import bind
 from impl.access.iam.directory import Directory
 from impl.access.policy import parse
@@ -18,12 +17,13 @@ from impl.api.s3 import documents
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.wire import acls, xml, xml_structs
-from impl.api.s3.wire.errors import (
+from impl.s3_errors import (
     AccessDenied,
     NoSuchBucketPolicy,
     NoSuchPublicAccessBlockConfiguration,
     OwnershipControlsNotFound,
 )
+from impl.services.rules.bucket import Bucket
 
 
 class OwnershipRule(msgspec.Struct, frozen=True, rename="pascal"):

@@ -2,11 +2,12 @@
 
 from typing import Final
 
+from impl import s3_errors
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import documents
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.call import Call, xml_response
-from impl.api.s3.wire import errors, properties, xml_structs
+from impl.api.s3.wire import properties, xml_structs
 from impl.api.s3.wire.properties import AccelerateConfiguration, RequestPaymentConfiguration
 
 _PAYER: Final = "x-amz-request-payer"
@@ -21,7 +22,7 @@ class Properties:
     async def encryption(self, call: Call) -> Response:
         """GetBucketEncryption. Unlike at AWS, a new bucket has no default."""
         if (rule := call.found.documents.encryption) is None:
-            raise errors.ServerSideEncryptionConfigurationNotFound(BucketName=call.bucket)
+            raise s3_errors.ServerSideEncryptionConfigurationNotFound(BucketName=call.bucket)
         return xml_response(properties.write_encryption(rule))
 
     async def put_encryption(self, call: Call) -> Response:
@@ -35,7 +36,7 @@ class Properties:
     async def website(self, call: Call) -> Response:
         """GetBucketWebsite."""
         if (website := call.found.documents.website) is None:
-            raise errors.NoSuchWebsiteConfiguration(BucketName=call.bucket)
+            raise s3_errors.NoSuchWebsiteConfiguration(BucketName=call.bucket)
         return xml_response(xml_structs.write(website))
 
     async def put_website(self, call: Call) -> Response:
@@ -65,7 +66,9 @@ class Properties:
         """PutBucketAccelerateConfiguration, to switch it off."""
         status = (await documents.read_as(call, AccelerateConfiguration)).status
         if status == "Enabled":
-            raise errors.NotImplementedByS3("There is no transfer acceleration here; its Status can only be Suspended.")
+            raise s3_errors.NotImplementedByS3(
+                "There is no transfer acceleration here; its Status can only be Suspended."
+            )
         return await self._put(call, 200, is_acceleration_suspended=status is not None)
 
 
@@ -80,5 +83,5 @@ def charged(call: Call) -> HeaderPairs:
     if identity.root or identity.owner == call.found.owner:
         return ()
     if identity.anonymous or call.headers.get(_PAYER, "").lower() != "requester":
-        raise errors.AccessDenied(f"Requesters pay for this bucket: sign the request, and send {_PAYER}: requester.")
+        raise s3_errors.AccessDenied(f"Requesters pay for this bucket: sign the request, and send {_PAYER}: requester.")
     return (("x-amz-request-charged", "requester"),)

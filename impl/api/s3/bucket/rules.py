@@ -2,14 +2,15 @@
 
 from typing import Final
 
+from impl import s3_errors
 from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import documents, input_policy
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.call import Call, xml_response
-from impl.api.s3.wire import errors, rule_checks, xml_structs
+from impl.api.s3.wire import rule_checks, xml_structs
+from impl.services.buckets.service import Buckets
 from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
 from impl.services.rules.elements import Element
 from impl.services.rules.lifecycle import LifecycleConfiguration
@@ -30,7 +31,7 @@ class Rules:
 
     async def object_lock(self, call: Call) -> Response:
         """GetObjectLockConfiguration."""
-        return _shown(call, call.found.documents.object_lock, errors.ObjectLockConfigurationNotFound)
+        return _shown(call, call.found.documents.object_lock, s3_errors.ObjectLockConfigurationNotFound)
 
     async def put_object_lock(self, call: Call) -> Response:
         """PutObjectLockConfiguration. It changes no version that exists."""
@@ -39,7 +40,7 @@ class Rules:
 
     async def lifecycle(self, call: Call) -> Response:
         """GetBucketLifecycleConfiguration."""
-        return _shown(call, call.found.documents.lifecycle, errors.NoSuchLifecycleConfiguration, _SMALL_TRANSITIONS)
+        return _shown(call, call.found.documents.lifecycle, s3_errors.NoSuchLifecycleConfiguration, _SMALL_TRANSITIONS)
 
     async def put_lifecycle(self, call: Call) -> Response:
         """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
@@ -48,11 +49,15 @@ class Rules:
         )
         if any(rule.transition for rule in wanted.rule):
             if self._buckets.writers.node.is_logged(f"{call.bucket}/"):
-                raise errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
+                raise s3_errors.InvalidStorageClass(
+                    "A logged bucket has no transitions: all of it goes to the archive."
+                )
             if self._buckets.writers.node.cold_tier is None:
-                raise errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
+                raise s3_errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
             if call.found.is_versioned:
-                raise errors.NotImplementedByS3(f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}.")
+                raise s3_errors.NotImplementedByS3(
+                    f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}."
+                )
         await self._configuration.put_documents(call, 200, lifecycle=wanted)
         return Response(200, _SMALL_TRANSITIONS)
 
@@ -86,7 +91,7 @@ class Rules:
 
     async def replication(self, call: Call) -> Response:
         """GetBucketReplication."""
-        return _shown(call, call.found.documents.replication, errors.ReplicationConfigurationNotFound)
+        return _shown(call, call.found.documents.replication, s3_errors.ReplicationConfigurationNotFound)
 
     async def put_replication(self, call: Call) -> Response:
         """PutBucketReplication. It applies to changes from now on."""
@@ -94,13 +99,13 @@ class Rules:
             await documents.read_as(call, ReplicationConfiguration, input_policy.REPLICA_OPTIONS)
         )
         if not call.found.is_versioned:
-            raise errors.InvalidRequest(
+            raise s3_errors.InvalidRequest(
                 "Versioning must be 'Enabled' on the bucket to apply a replication configuration"
             )
         self._check_target(call, wanted.target, replicas=True)
         if not _may_all(call):
             if call.verified.identity.owner != call.found.owner:
-                raise errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
+                raise s3_errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
             role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
             passed = {"iam:passedtoservice": "s3.amazonaws.com", "iam:associatedresourcearn": resource_of(call.bucket)}
             require(call.verified.identity, "iam:PassRole", role, call.properties.with_parameters(passed))
@@ -117,14 +122,14 @@ class Rules:
         if name not in names:
             start = "arn:aws:iam:::role/" if replicas else "arn:aws:sqs:::"
             remedy = " or ".join(start + each for each in names) or "one that the operator adds to s3.rules.targets"
-            raise errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
+            raise s3_errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
 
     async def _check_log_bucket(self, call: Call, to: LoggingEnabled) -> None:
         """It must have the same owner, and the caller must itself be allowed to write there."""
-        unfit = errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
+        unfit = s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
         try:
             bucket = await self._buckets.require(to.target_bucket)
-        except errors.NoSuchBucket:
+        except s3_errors.NoSuchBucket:
             raise unfit from None
         if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
             raise unfit
@@ -136,7 +141,9 @@ def _may_all(call: Call) -> bool:
     return call.authorizer is not None and call.authorizer.may_all
 
 
-def _shown(call: Call, document: Element | None, missing: type[errors.S3Error], headers: HeaderPairs = ()) -> Response:
+def _shown(
+    call: Call, document: Element | None, missing: type[s3_errors.S3Error], headers: HeaderPairs = ()
+) -> Response:
     if document is None:
         raise missing(BucketName=call.bucket)
     return xml_response(xml_structs.write(document), headers)

@@ -8,21 +8,21 @@ from collections.abc import Callable
 from typing import Final
 
 from impl.access.acl import PRIVATE
-from impl.access.bucket import Bucket
 from impl.access.condition_keys import EXISTING_TAG
 from impl.access.policy import parse
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, owner_of, xml_response
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import acls, metadata, xml, xml_requests
-from impl.api.s3.wire.errors import InvalidRequest
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
 from impl.errors import Overloaded
 from impl.model import Attributes
 from impl.protocol.change import Condition
+from impl.s3_errors import InvalidRequest
+from impl.services.buckets.service import Buckets
 from impl.services.objects.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, no_room_for_metadata
+from impl.services.rules.bucket import Bucket
 
 TRIES_MAX: Final = 64
 """How often a change is retried after a conflict with another write of the object."""
@@ -73,7 +73,7 @@ class Amendments:
 
         All attempts share one write id, so at most one takes effect, even if the client retries.
         """
-        await self._buckets.guard.check(call)
+        await call.recheck_bucket(self._buckets.guard)
         write_id = call.write_id(wanted, call.arguments.get("versionId"))
         async with self._buckets.changes.turn(call.path):
             for _ in range(TRIES_MAX):
@@ -84,7 +84,7 @@ class Amendments:
                     # An imported object is never shipped, so a rebuild would bring back its former ACL and tags.
                     await self._buckets.writers.node.restore(call.path)
                     continue
-                written = await self._buckets.writer(call).amend(
+                written = await call.writer(self._buckets.writers).amend(
                     call.path,
                     condition=Condition("generation_is", generation=head.generation),
                     write_id=write_id,

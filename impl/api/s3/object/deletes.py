@@ -13,19 +13,20 @@ from impl.access.actions import action_on
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import documents, versions
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, object_path, xml_response
+from impl.api.s3.call import Call, xml_response
 from impl.api.s3.object.objects import refuse, write_condition
 from impl.api.s3.wire import xml, xml_requests
 from impl.api.s3.wire.error_responses import answer as error_response
-from impl.api.s3.wire.errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
 from impl.api.s3.wire.names import check_key
 from impl.api.s3.wire.shapes import Deleted, DeleteResult, DeleteTarget, NotDeleted
 from impl.errors import AmberioError
 from impl.model import Head
 from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
-from impl.services.objects.deletes import delete_current
+from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
+from impl.services.buckets.service import Buckets
+from impl.services.objects.versions import delete_current
+from impl.services.rules.bucket import object_path
 
 AT_ONCE_MAX: Final = 16
 TRIES_MAX: Final = 16
@@ -54,7 +55,7 @@ class Deletes:
     async def many(self, call: Call) -> Response:
         """DeleteObjects: one answer, with a separate outcome for each key."""
         batch = await documents.read(call, xml_requests.delete)
-        await self._buckets.guard.check(call)
+        await call.recheck_bucket(self._buckets.guard)
         room = asyncio.Semaphore(AT_ONCE_MAX)
         batch_id = call.write_id(batch.objects)
         refusals = [await _refusal(call, target) for target in batch.objects]
@@ -110,7 +111,7 @@ class Deletes:
     async def _write(
         self, call: Call, key: str, version: int | None, condition: Condition, write_id: str | None
     ) -> Written:
-        path, bucket, node = object_path(call.bucket, key), call.found, self._buckets.writer(call)
+        path, bucket, node = object_path(call.bucket, key), call.found, call.writer(self._buckets.writers)
         if version is not None:
             bypass = call.bypasses_governance(key)
             call.request.bypasses |= bypass

@@ -14,10 +14,10 @@ from impl.api.s3.input_policy import EVENT_RETENTION
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import lock_headers, xml_structs
-from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.api.s3.wire.text import iso_time
 from impl.model import Attributes
 from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.s3_errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.services.rules.object_lock import LegalHold, Retention
 
 DOCUMENT_BYTES_MAX: Final = 4096

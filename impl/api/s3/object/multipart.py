@@ -11,12 +11,10 @@ from typing import Final
 import msgspec
 
 from impl import metrics
-from impl.access.bucket import Bucket
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket import listing
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_response
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
@@ -24,7 +22,14 @@ from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse
 from impl.api.s3.wire import checksums, lock_headers, metadata, shapes, upload_checksums, xml, xml_requests
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.shapes import CompletePart
+from impl.environment import Clock
+from impl.logtier.settings import UPLOAD_ID_END
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
+from impl.node.interface import Made, ObjectNode
+from impl.protocol.change import NO_CONDITION, Condition
+from impl.request_scope import parsed, reserve
+from impl.s3_errors import (
     EntityTooLarge,
     EntityTooSmall,
     InvalidArgument,
@@ -35,13 +40,7 @@ from impl.api.s3.wire.errors import (
     NoSuchUpload,
     PreconditionFailed,
 )
-from impl.api.s3.wire.shapes import CompletePart
-from impl.environment import Clock
-from impl.logtier.settings import UPLOAD_ID_END
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
-from impl.node.interface import Made, ObjectNode
-from impl.protocol.change import NO_CONDITION, Condition
-from impl.request_scope import parsed, reserve
+from impl.services.buckets.service import Buckets
 from impl.services.objects.uploads import (
     UploadRegisters,
     id_start,
@@ -51,6 +50,7 @@ from impl.services.objects.uploads import (
     upload_path,
 )
 from impl.services.objects.versions import metadata_bytes
+from impl.services.rules.bucket import Bucket
 from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
@@ -210,7 +210,7 @@ class Multipart:
         """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
         document = await call.document(is_described=False)  # checksum headers describe the object, not this document
         listed = await parsed(document, xml_requests.complete_multipart_upload)
-        await self._buckets.guard.check(call)
+        await call.recheck_bucket(self._buckets.guard)
         upload_id = call.arguments["uploadId"]
         condition = write_condition(call)
         write_id = write_id_of("complete", upload_id, [(part.number, part.etag) for part in listed])
@@ -239,7 +239,7 @@ class Multipart:
         kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
         kept = lock_headers.completed(kept)
-        written = await self._buckets.writer(call).write(
+        written = await call.writer(self._buckets.writers).write(
             call.path,
             Stored(None, refs, sum(sizes), etag),
             condition=condition,
@@ -300,9 +300,9 @@ class Multipart:
 
     async def delete_bucket(self, call: Call) -> Response:
         """DeleteBucket. Deletes the bucket's uploads and their parts too."""
-        response = await self._buckets.delete(call)
+        await self._buckets.guard.delete(call.bucket, call.request.request_id, call.found.creation_id)
         await self.registers.end_all(call.found)
-        return response
+        return Response(204)
 
     async def list_parts(self, call: Call) -> Response:
         """ListParts."""

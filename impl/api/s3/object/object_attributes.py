@@ -10,8 +10,8 @@ from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, upload_checksums, xml
 from impl.api.s3.wire.checksums import ChecksumType
-from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest
 from impl.model import Head
+from impl.s3_errors import InvalidArgument, InvalidRequest
 
 ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
 _WANTED: Final = "x-amz-object-attributes"

@@ -4,14 +4,14 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from impl.access.bucket import EncryptionRule
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import Call, write_id_of
 from impl.api.s3.wire import sse
-from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest
 from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
+from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
 from impl.services.encryption.envelope import DataKey, envelope_of
 from impl.services.encryption.service import WHOLE, Encryption, default_of
+from impl.services.rules.bucket import EncryptionRule
 from impl.summary import CHECKSUM_START
 
 

@@ -10,22 +10,17 @@ from impl.access.authorizer import NEW_OBJECT
 from impl.api.http import conditions
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import policy_parameters, versions
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import (
-    Call,
-    http_time,
-    number_argument,
-    object_path,
-    once_written,
-    refusal_of_condition,
-    xml_response,
-)
+from impl.api.s3.call import Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
 from impl.api.s3.wire import lock_headers, metadata, shapes, sse, upload_checksums, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.names import CopySource, copy_source
+from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored
+from impl.node.interface import ObjectNode, Written
+from impl.protocol.change import Condition
+from impl.s3_errors import (
     InvalidArgument,
     InvalidPartNumber,
     InvalidRange,
@@ -35,12 +30,10 @@ from impl.api.s3.wire.errors import (
     NotImplementedByS3,
     PreconditionFailed,
 )
-from impl.api.s3.wire.names import CopySource, copy_source
-from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored
-from impl.node.interface import ObjectNode, Written
-from impl.protocol.change import Condition
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
 from impl.services.encryption.streams import Content
+from impl.services.rules.bucket import object_path
 
 PUT_BYTES_MAX: Final = 5 * 1024**3
 DELETE_CONCURRENCY: Final = 16
@@ -118,10 +111,10 @@ class Objects:
             write_id = covering_encryption(call, write_id)
             stored, attributes = await self.keys.enveloped(call.data_key, stored, attributes)
         await self._buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
-        await self._buckets.guard.check(call)
+        await call.recheck_bucket(self._buckets.guard)
         if call.found.is_versioned:
             versions.check_free_space(await self._node.head(call.path), len(stored.parts), write_id)
-        written = await self._buckets.writer(call).write(
+        written = await call.writer(self._buckets.writers).write(
             call.path,
             stored,
             condition=condition,

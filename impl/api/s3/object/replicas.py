@@ -5,7 +5,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.api.s3.call import Call
-from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketState, InvalidRequest
+from impl.s3_errors import InvalidArgument, InvalidBucketState, InvalidRequest
 from impl.services.rules.replication import STAMP_HEADER, Stamp
 
 _NEEDS: Final = {

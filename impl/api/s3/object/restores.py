@@ -7,14 +7,14 @@ from typing import Final, Literal
 
 from impl.api.http.exchange import Response
 from impl.api.s3 import documents
-from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call
 from impl.api.s3.input_policy import RESTORE_QUERIES
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire.errors import InvalidArgument, InvalidObjectState
 from impl.model import Attributes, with_attribute
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
+from impl.s3_errors import InvalidArgument, InvalidObjectState
+from impl.services.buckets.service import Buckets
 from impl.services.rules.elements import Element
 from impl.services.rules.lifecycle import end_of_days
 

@@ -6,6 +6,7 @@ sockets, and never reaches a disk.
 
 import struct
 from collections.abc import Iterator
+from functools import partial
 from importlib.util import find_spec
 from typing import Final
 from zlib import crc32
@@ -14,11 +15,12 @@ from impl.api.http.exchange import Response
 from impl.api.s3 import documents
 from impl.api.s3.call import Call
 from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire.errors import InvalidQuery, NotImplementedByS3
 from impl.errors import JobLimitExceeded
 from impl.node.interface import ObjectNode
+from impl.s3_errors import InvalidQuery, NotImplementedByS3
 from impl.services.encryption.streams import Content
-from impl.services.select.request import Ending, Job, SelectObjectContentRequest
+from impl.services.select.job import run_in_worker
+from impl.services.select.query import Ending, Job, SelectObjectContentRequest
 from impl.workers.pool import Workers
 
 EVENT_BYTES: Final = 256 * 1024
@@ -45,7 +47,7 @@ class Queries:
             raise NotImplementedByS3("This server has no worker processes.")
         content = Content(self._node, call.path, head, await self._objects.keys.of(call, head))
         try:
-            ending, records = await self._workers.run(Job(request, head.size_bytes), content)
+            ending, records = await self._workers.run(partial(run_in_worker, Job(request, head.size_bytes)), content)
         except JobLimitExceeded as error:
             raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
         events = b"".join(_events(request, ending, records))

@@ -25,7 +25,8 @@ from impl.api.s3.tests.test_chunked import PAYLOADS, encode
 from impl.api.s3.wire import bodies
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared
-from impl.api.s3.wire.errors import (
+from impl.errors import BodyCutShort
+from impl.s3_errors import (
     BadDigest,
     EntityTooLarge,
     MaxMessageLengthExceeded,
@@ -33,7 +34,6 @@ from impl.api.s3.wire.errors import (
     S3Error,
     XAmzContentSHA256Mismatch,
 )
-from impl.errors import BodyCutShort
 
 UNSIGNED = Payload(PayloadKind.UNSIGNED)
 ORACLES = {

@@ -8,13 +8,13 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.access import bucket as registers
-from impl.access.bucket import Bucket
-from impl.api.s3.wire.errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.errors import OutcomeUnknown
 from impl.model import Head, Stored
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
+from impl.s3_errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.buckets.guard import BucketGuard, is_marked
+from impl.services.rules import bucket as registers
+from impl.services.rules.bucket import Bucket
 
 NAME = "the-bucket"
 KNOWN = NoSuchBucket | BucketNotEmpty | OperationAborted | OutcomeUnknown

@@ -19,7 +19,6 @@ from hypothesis import strategies as st
 from impl.access.auth import Payload, PayloadKind
 from impl.access.auth.signing import ChunkChain, Scope, sign, signing_key
 from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, joined, sign_in_header, verifier
-from impl.api.s3.wire.auth_errors import InvalidChunkSizeError, MalformedTrailerError
 from impl.api.s3.wire.chunked import (
     LINE_BYTES_MAX,
     SIGNED_CHUNK_BYTES_MAX,
@@ -28,7 +27,15 @@ from impl.api.s3.wire.chunked import (
     decoder_for,
     stored_encoding,
 )
-from impl.api.s3.wire.errors import IncompleteBody, InvalidRequest, MissingContentLength, S3Error, SignatureDoesNotMatch
+from impl.s3_errors import (
+    IncompleteBody,
+    InvalidChunkSizeError,
+    InvalidRequest,
+    MalformedTrailerError,
+    MissingContentLength,
+    S3Error,
+    SignatureDoesNotMatch,
+)
 
 SCOPE = Scope.of("20130524", "us-east-1")
 SIGNING_KEY = signing_key(SECRET, SCOPE)

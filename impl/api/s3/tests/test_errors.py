@@ -11,12 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-import impl.access.errors
 import impl.errors
-from impl.api.s3.wire import auth_errors, errors
+from impl import s3_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS, answer, error_xml
-from impl.api.s3.wire.errors import S3Error
 from impl.errors import AmberioError
+from impl.s3_errors import S3Error
 
 SHAPES = botocore.session.get_session().get_service_model("s3")
 XML_TEXT = st.text(
@@ -31,8 +30,7 @@ def subclasses(base: type[AmberioError]) -> Iterator[type[AmberioError]]:
 
 
 NODE = [kind for kind in [AmberioError, *subclasses(AmberioError)] if kind.__module__ == impl.errors.__name__]
-HOMES = (errors.__name__, auth_errors.__name__, impl.access.errors.__name__)
-S3 = [kind for kind in subclasses(S3Error) if kind.__module__ in HOMES]
+S3 = [kind for kind in subclasses(S3Error) if kind.__module__ == s3_errors.__name__]
 
 
 def parsed(body: bytes, status: int) -> Any:
@@ -42,7 +40,7 @@ def parsed(body: bytes, status: int) -> Any:
 
 @given(message=XML_TEXT, resource=XML_TEXT, key=XML_TEXT, request_id=XML_TEXT)
 def test_botocore_reads_all_fields_of_an_error(message: str, resource: str, key: str, request_id: str) -> None:
-    body = error_xml(errors.NoSuchKey(message, Key=key), resource, request_id, "host")
+    body = error_xml(s3_errors.NoSuchKey(message, Key=key), resource, request_id, "host")
     expected = {"Code": "NoSuchKey", "Message": message, "Resource": resource, "Key": key}
     assert parsed(body, 404)["Error"] == expected
     document = ET.fromstring(body)
@@ -51,14 +49,14 @@ def test_botocore_reads_all_fields_of_an_error(message: str, resource: str, key:
 
 @given(st.text(st.characters()))
 def test_no_text_keeps_an_error_from_being_written(text: str) -> None:
-    body = error_xml(errors.InvalidArgument(text, ArgumentValue=text), text, text).decode("utf-8")
+    body = error_xml(s3_errors.InvalidArgument(text, ArgumentValue=text), text, text).decode("utf-8")
     assert body.startswith('<?xml version="1.0" encoding="UTF-8"?>\n<Error><Code>InvalidArgument</Code>')
     assert body.count("<") == 2 + 2 * 6 + 1
     assert not re.search("[\x00-\x08\x0b-\x1f\ufffe\uffff]", body)
 
 
 def test_the_elements_come_in_the_order_that_s3_has() -> None:
-    body = error_xml(errors.NoSuchBucket(BucketName="b", Unset=None), "/b/", "r")
+    body = error_xml(s3_errors.NoSuchBucket(BucketName="b", Unset=None), "/b/", "r")
     order = [element.tag for element in ET.fromstring(body)]
     assert order == ["Code", "Message", "BucketName", "Resource", "RequestId", "HostId"]
 

@@ -10,15 +10,16 @@ from hypothesis import strategies as st
 from urllib3.fields import RequestField
 from urllib3.filepost import encode_multipart_formdata
 
-from impl.api.s3.wire.auth_errors import IncorrectNumberOfFilesInPostRequest, RequestIsNotMultiPartContent
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.forms import FIELDS_BYTES_MAX, Form, FormReader
+from impl.s3_errors import (
+    IncorrectNumberOfFilesInPostRequest,
     InvalidArgument,
     MalformedPOSTRequest,
     MaxPostPreDataLengthExceeded,
+    RequestIsNotMultiPartContent,
     S3Error,
     UserKeyMustBeSpecified,
 )
-from impl.api.s3.wire.forms import FIELDS_BYTES_MAX, Form, FormReader
 
 BOUNDARY = "BOUNDARY"
 TYPE = f"multipart/form-data; boundary={BOUNDARY}".encode()

@@ -17,7 +17,9 @@ from impl.access.auth import Verifier
 from impl.access.credentials import ANONYMOUS
 from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, REGION, SECRET, at_once, verifier
 from impl.api.s3.tests.test_forms import Fields, names, values
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.forms import Form
+from impl.api.s3.wire.forms_policy import SizeRange, VerifiedForm, read_policy, verify_form
+from impl.s3_errors import (
     AccessDenied,
     AuthorizationQueryParametersError,
     EntityTooLarge,
@@ -30,8 +32,6 @@ from impl.api.s3.wire.errors import (
     S3Error,
     SignatureDoesNotMatch,
 )
-from impl.api.s3.wire.forms import Form
-from impl.api.s3.wire.forms_policy import SizeRange, VerifiedForm, read_policy, verify_form
 
 LATER = "2013-05-24T01:00:00.000Z"
 

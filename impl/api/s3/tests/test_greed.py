@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from impl.access.bucket import Bucket, Documents, EncryptionRule, Quota
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
@@ -16,6 +15,7 @@ from impl.services.buckets.registers import write_bucket
 from impl.services.jobs import access_logs
 from impl.services.rules import elements
 from impl.services.rules.access_logs import LoggingEnabled
+from impl.services.rules.bucket import Bucket, Documents, EncryptionRule, Quota
 
 
 async def logging_to_itself(face: Face, name: str, **documents: Any) -> None:

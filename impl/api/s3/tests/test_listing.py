@@ -19,7 +19,7 @@ from impl.api.s3.bucket.listing import (
     max_entries,
     past,
 )
-from impl.api.s3.wire.errors import InvalidArgument
+from impl.s3_errors import InvalidArgument
 
 T = TypeVar("T")
 

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from impl.access.auth.canonical import canonical_path
 from impl.api.s3.wire import names
-from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
 from impl.api.s3.wire.names import CopySource, Target
+from impl.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
+from impl.services.rules.bucket import check_bucket_name
 
 SUFFIXES = ("s3.example.com", "example.com")
 KEYS = st.text(st.characters(codec="utf-8"), min_size=1, max_size=40) | st.text("/.+ %?~\x00é", min_size=1, max_size=9)
@@ -21,7 +22,7 @@ PORTS = st.sampled_from(["", ":80", ":9000"])
 
 def is_bucket(name: str) -> bool:
     try:
-        return names.check_bucket_name(name) == name
+        return check_bucket_name(name) == name
     except InvalidBucketName:
         return False
 
@@ -85,7 +86,7 @@ NOT_BUCKETS = """
 @pytest.mark.parametrize("name", ["", "a" * 64, "a b", "abc\n", *NOT_BUCKETS.split()])
 def test_names_that_s3_refuses(name: str) -> None:
     with pytest.raises(InvalidBucketName):
-        names.check_bucket_name(name)
+        check_bucket_name(name)
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ from impl.api.s3.rows import Row
 from impl.api.s3.tests.botocore_rig import MODEL, serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.wire import sse
-from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wire.names import target
+from impl.s3_errors import S3Error
 
 SAME = {
     "GetBucketLifecycle": "GetBucketLifecycleConfiguration",

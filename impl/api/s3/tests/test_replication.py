@@ -15,8 +15,7 @@ from impl.archive.settings import ArchiveSettings
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
 from impl.services.buckets.registers import change_bucket
-from impl.services.jobs.delivery import Body, Reply
-from impl.services.jobs.messages import message
+from impl.services.jobs.delivery import Body, Reply, message
 
 PATH = f"{BUCKET[1:]}/k"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"

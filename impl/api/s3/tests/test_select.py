@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.services.select.job import run
-from impl.services.select.request import Job, SelectObjectContentRequest
+from impl.services.select.execution import run
+from impl.services.select.query import Job, SelectObjectContentRequest
 
 CSV = b'# staff\nName,age,since\nAnn,31,2020-03-01T\n"Bob, Jr.",9,2024-01-05T10:00Z\r\nCy_,,2019-01-01T\n'
 NESTED = b'{"rules": [{"id": 1, "on": true}, {"id": null}, {"x": {"y": [5, 6]}}]}\n{\n"rules": []}'

@@ -5,12 +5,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.bucket import Bucket
 from impl.api.s3 import versions
-from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.model import NULL_VERSION, Head, PartRef
 from impl.protocol.change import Change, apply
+from impl.s3_errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects import versions as shared
+from impl.services.rules.bucket import Bucket
 
 BUCKET = Bucket("b", 0, "", "", versioning="Enabled")
 UNVERSIONED = msgspec.structs.replace(BUCKET, versioning="")

@@ -11,11 +11,19 @@ from hypothesis import strategies as st
 
 from impl.access.acl import GROUPS, OWNER, PERMISSIONS, PUBLIC_READ, Acl, Grant, decode_acl, encode_acl
 from impl.access.arns import canonical_user_id
-from impl.access.bucket import Bucket
 from impl.api.s3.tests.botocore_rig import XML_TEXT, serialised
 from impl.api.s3.wire import acls, xml, xml_requests
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.shapes import (
+    CompletePart,
+    CorsRule,
+    CreateBucket,
+    DeleteRequest,
+    DeleteTarget,
+    Owner,
+    Tag,
+)
+from impl.s3_errors import (
     BadRequest,
     IllegalVersioningConfigurationException,
     InvalidPartOrder,
@@ -27,15 +35,7 @@ from impl.api.s3.wire.errors import (
     NotImplementedByS3,
     S3Error,
 )
-from impl.api.s3.wire.shapes import (
-    CompletePart,
-    CorsRule,
-    CreateBucket,
-    DeleteRequest,
-    DeleteTarget,
-    Owner,
-    Tag,
-)
+from impl.services.rules.bucket import Bucket
 
 READERS: list[Callable[[bytes], Any]] = [
     xml_requests.complete_multipart_upload,

@@ -8,9 +8,8 @@ import msgspec
 
 from impl.access.acl import CANNED, FULL_CONTROL, GROUPS, OWNER, PERMISSIONS, PRIVATE, Acl, Grant, Ownership
 from impl.access.arns import canonical_user_id
-from impl.access.bucket import Bucket
 from impl.api.s3.wire import xml_requests
-from impl.api.s3.wire.errors import (
+from impl.s3_errors import (
     AccessControlListNotSupported,
     AccessDenied,
     InvalidArgument,
@@ -21,6 +20,7 @@ from impl.api.s3.wire.errors import (
     UnexpectedContent,
     UnresolvableGrantByEmailAddress,
 )
+from impl.services.rules.bucket import Bucket
 
 GRANTS_MAX: Final = 100
 OWNERSHIP: Final = "x-amz-object-ownership"

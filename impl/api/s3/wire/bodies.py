@@ -10,11 +10,11 @@ from typing import Final
 from impl.access.auth import Payload, PayloadKind
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, Digests, trailing_checksum
 from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
-from impl.api.s3.wire.errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 from impl.api.s3.wire.form_upload import FormFile
 from impl.errors import AmberioError
 from impl.node.interface import BodySource
 from impl.request_scope import reserve
+from impl.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 
 HASHED_AT_ONCE_BYTES: Final = 256 * 1024
 """How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""

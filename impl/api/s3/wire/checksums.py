@@ -18,7 +18,7 @@ from typing import Final, Protocol
 import msgspec
 from awscrt import checksums as crt
 
-from impl.api.s3.wire.errors import BadDigest, InvalidDigest, InvalidRequest
+from impl.s3_errors import BadDigest, InvalidDigest, InvalidRequest
 from impl.summary import CHECKSUM_START
 
 Piece = bytes | bytearray | memoryview

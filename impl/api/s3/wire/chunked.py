@@ -21,8 +21,14 @@ from enum import Enum, auto
 from typing import Final
 
 from impl.access.auth import Payload, PayloadKind
-from impl.api.s3.wire.auth_errors import InvalidChunkSizeError, MalformedTrailerError
-from impl.api.s3.wire.errors import IncompleteBody, InvalidRequest, MissingContentLength, S3Error
+from impl.s3_errors import (
+    IncompleteBody,
+    InvalidChunkSizeError,
+    InvalidRequest,
+    MalformedTrailerError,
+    MissingContentLength,
+    S3Error,
+)
 
 SIGNED_CHUNK_BYTES_MAX: Final = 16 * 1024 * 1024
 LINE_BYTES_MAX: Final = 256

@@ -5,9 +5,10 @@ from typing import Final
 from urllib.parse import parse_qs
 
 from impl.access.arns import S3_ARN
-from impl.api.s3.wire.errors import InvalidArgument, NotImplementedByS3
-from impl.api.s3.wire.names import Target, check_bucket_name, decode_path
+from impl.api.s3.wire.names import Target, decode_path
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX
+from impl.s3_errors import InvalidArgument, NotImplementedByS3
+from impl.services.rules.bucket import check_bucket_name
 
 ACCOUNT_ID: Final = "x-amz-account-id"
 LEVEL: Final = "control"

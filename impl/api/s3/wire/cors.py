@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from impl.api.http.render import HEADER_NAME
-from impl.api.s3.wire.errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
 from impl.api.s3.wire.shapes import CorsRule
+from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
 
 Headers = tuple[tuple[str, str], ...]
 

@@ -3,9 +3,9 @@
 from typing import Final, NamedTuple
 
 from impl import errors as node
-from impl.api.s3.wire.errors import Pairs, S3Error
 from impl.api.s3.wire.text import xml_text
 from impl.errors import AmberioError
+from impl.s3_errors import Pairs, S3Error
 
 
 class Row(NamedTuple):

@@ -14,11 +14,11 @@ import msgspec
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.api.http.exchange import Request
 from impl.api.s3.wire import metadata, xml_requests
-from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.s3.wire.forms import Form, FormReader
 from impl.api.s3.wire.forms_policy import SIGNED_FIELDS, SizeRange, verify_form
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX
 from impl.node.interface import BodySource
+from impl.s3_errors import InvalidArgument
 
 _AS_HEADERS: Final = frozenset(
     {"cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"}

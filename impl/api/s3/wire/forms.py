@@ -15,11 +15,12 @@ from python_multipart import MultipartParser
 from python_multipart.exceptions import FormParserError
 from python_multipart.multipart import parse_options_header
 
-from impl.api.s3.wire.auth_errors import IncorrectNumberOfFilesInPostRequest, RequestIsNotMultiPartContent
-from impl.api.s3.wire.errors import (
+from impl.s3_errors import (
+    IncorrectNumberOfFilesInPostRequest,
     InvalidArgument,
     MalformedPOSTRequest,
     MaxPostPreDataLengthExceeded,
+    RequestIsNotMultiPartContent,
     S3Error,
     UserKeyMustBeSpecified,
 )

@@ -14,7 +14,8 @@ from impl.access.auth import Verifier, version_2
 from impl.access.auth.claim import SIGNATURE, Claim, epoch_s, read_credential
 from impl.access.auth.signing import ALGORITHM
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.api.s3.wire.errors import (
+from impl.api.s3.wire.forms import Form
+from impl.s3_errors import (
     AccessDenied,
     AuthorizationQueryParametersError,
     EntityTooLarge,
@@ -22,7 +23,6 @@ from impl.api.s3.wire.errors import (
     InvalidArgument,
     InvalidPolicyDocument,
 )
-from impl.api.s3.wire.forms import Form
 
 SIGNED_FIELDS: Final = ("policy", "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature")
 _SIGNED_FIELDS_V2: Final = ("policy", "awsaccesskeyid", "signature")

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Final, cast, get_args
 
-from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.s3.wire.text import iso_time
 from impl.api.s3.wire.xml_structs import epoch_ms, moment_of
 from impl.model import Attributes
 from impl.protocol.retention import Hold, Lock, Mode, with_lock
+from impl.s3_errors import InvalidArgument
 
 MODE: Final = "x-amz-object-lock-mode"
 UNTIL: Final = "x-amz-object-lock-retain-until-date"

@@ -12,15 +12,15 @@ from impl.access.acl import PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
-from impl.api.s3.wire.errors import (
-    InvalidArgument,
-    InvalidStorageClass,
-    MetadataTooLarge,
-)
 from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
 from impl.archive.labels import TAGS_LOST, encoded_word
 from impl.model import STATE_START, Attributes
+from impl.s3_errors import (
+    InvalidArgument,
+    InvalidStorageClass,
+    MetadataTooLarge,
+)
 from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"

@@ -5,25 +5,16 @@ Keys are arbitrary UTF-8 and never normalised: `//`, `.` and `..` have no specia
 
 import re
 from collections.abc import Collection, Iterable
-from functools import lru_cache
-from ipaddress import AddressValueError, IPv4Address
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
+from impl.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
+from impl.services.rules.bucket import check_bucket_name
 
 KEY_BYTES_MAX: Final = 1024
 
-OTHER_APIS: Final = frozenset({"internal", "iceberg", "delta-sharing"})
-"""The first segments of other APIs' URLs. A request for an object in such a bucket could be a call of that API."""
-_LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
-BUCKET_NAMES_MAX: Final = 1024
-"""How many valid names are remembered, as every request has one."""
-_BUCKET: Final = re.compile(rf"(?=.{{3,63}}\Z){_LABEL}(?:\.{_LABEL})*")
-_RESERVED_STARTS: Final = ("xn--", "sthree-", "amzn-s3-demo-")
-_RESERVED_ENDS: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 _BAD_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 _PORT: Final = re.compile(r":[0-9]*\Z")
 
@@ -41,40 +32,6 @@ class CopySource(msgspec.Struct, frozen=True):
     bucket: str
     key: str
     version_id: str | None = None
-
-
-@lru_cache(maxsize=BUCKET_NAMES_MAX)
-def check_bucket_name(name: str) -> str:
-    """The name, if it is valid for a general purpose bucket in S3. Every such name is also a valid host name.
-
-    Raises InvalidBucketName.
-    """
-    if not _BUCKET.fullmatch(name):
-        raise InvalidBucketName(
-            f"The specified bucket is not valid: {name[:80]!r}. Use 3 to 63 lower-case letters, digits, hyphens and "
-            "dots; each label between dots begins and ends with a letter or digit.",
-            BucketName=name[:255],
-        )
-    if name.startswith(_RESERVED_STARTS) or name.endswith(_RESERVED_ENDS):
-        raise InvalidBucketName(
-            f"The specified bucket is not valid: {name!r} begins or ends as only names that S3 reserves do.",
-            BucketName=name,
-        )
-    if name in OTHER_APIS:
-        raise InvalidBucketName(
-            f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
-        )
-    if _is_ipv4(name):
-        raise InvalidBucketName(f"The specified bucket is not valid: {name!r} reads as an IP address.", BucketName=name)
-    return name
-
-
-def _is_ipv4(name: str) -> bool:
-    try:
-        IPv4Address(name)
-    except AddressValueError:
-        return False
-    return True
 
 
 def check_key(key: str) -> str:

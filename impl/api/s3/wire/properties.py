@@ -4,10 +4,10 @@ from typing import Literal
 
 import msgspec
 
-from impl.access.bucket import EncryptionRule
 from impl.api.s3.wire import xml_structs
-from impl.api.s3.wire.errors import InvalidArgument, NotImplementedByS3
+from impl.s3_errors import InvalidArgument, NotImplementedByS3
 from impl.services.encryption.service import key_name
+from impl.services.rules.bucket import EncryptionRule
 from impl.services.rules.website import WebsiteConfiguration
 
 

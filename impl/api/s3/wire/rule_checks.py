@@ -12,15 +12,15 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from impl.api.s3.wire import metadata
-from impl.api.s3.wire.errors import (
+from impl.s3_errors import (
     InvalidArgument,
     InvalidRequest,
     InvalidRetentionPeriod,
     MalformedXML,
     NotImplementedByS3,
 )
-from impl.api.s3.wire.names import check_bucket_name
 from impl.services.rules.access_logs import BucketLoggingStatus
+from impl.services.rules.bucket import check_bucket_name
 from impl.services.rules.elements import Conditions, Rule
 from impl.services.rules.lifecycle import STORAGE_CLASS, LifecycleConfiguration, LifecycleRule, Timed
 from impl.services.rules.notification import PATTERNS, NotificationConfiguration, Subscription

@@ -8,9 +8,9 @@ from typing import Literal
 
 import msgspec
 
-from impl.access.bucket import CorsRule as CorsRule
-from impl.access.bucket import Tag as Tag
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
+from impl.services.rules.bucket import CorsRule as CorsRule
+from impl.services.rules.bucket import Tag as Tag
 
 STANDARD = "STANDARD"
 """The default storage class."""

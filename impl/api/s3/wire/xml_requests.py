@@ -12,13 +12,6 @@ from xml.etree.ElementTree import Element
 
 from impl.access.acl import Grant
 from impl.api.s3.wire.checksums import Algorithm, read_value
-from impl.api.s3.wire.errors import (
-    IllegalVersioningConfigurationException,
-    InvalidPartOrder,
-    MalformedACLError,
-    MalformedXML,
-    NotImplementedByS3,
-)
 from impl.api.s3.wire.shapes import (
     CompletePart,
     CorsRule,
@@ -30,6 +23,13 @@ from impl.api.s3.wire.shapes import (
 )
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.xml_tree import children_of, malformed, name_of, parse, required, rooted, text_of
+from impl.s3_errors import (
+    IllegalVersioningConfigurationException,
+    InvalidPartOrder,
+    MalformedACLError,
+    MalformedXML,
+    NotImplementedByS3,
+)
 
 PARTS_MAX: Final = 10_000
 DELETES_MAX: Final = 1000

@@ -13,10 +13,10 @@ from xml.etree.ElementTree import Element
 import msgspec
 from msgspec import inspect
 
-from impl.api.s3.wire.errors import NotImplementedByS3
 from impl.api.s3.wire.text import iso_time, xml_text
 from impl.api.s3.wire.xml import document_of
 from impl.api.s3.wire.xml_tree import children_of, malformed, parse, rooted, text_of
+from impl.s3_errors import NotImplementedByS3
 
 BYTES_MAX: Final = 256 * 1024
 ELEMENTS_MAX: Final = 10_000

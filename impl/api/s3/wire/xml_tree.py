@@ -7,7 +7,7 @@ from xml.etree.ElementTree import Element, TreeBuilder
 from defusedxml.common import DefusedXmlException
 from defusedxml.ElementTree import DefusedXMLParser, ParseError
 
-from impl.api.s3.wire.errors import (
+from impl.s3_errors import (
     MalformedXML,
     MaxMessageLengthExceeded,
 )

@@ -7,12 +7,11 @@ from typing import Any
 
 import pytest
 
-from impl.api.http.body import WholeBody
 from impl.api.tests.double import NodeDouble, Written
 from impl.environment import RealClock, RealRandom
 from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
-from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored
+from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored, WholeBody
 from impl.protocol.change import NO_CONDITION
 from impl.services.encryption import rotation
 from impl.services.encryption.envelope import Method

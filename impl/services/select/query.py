@@ -1,12 +1,9 @@
 """The document of a SelectObjectContent request, and how a query ends. The node and its workers share these."""
 
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 from msgspec import Meta
-
-if TYPE_CHECKING:
-    from impl.services.encryption.streams import Content
 
 RESULT_BYTES_MAX: Final = 32 * 1024 * 1024
 
@@ -110,12 +107,6 @@ class Job(msgspec.Struct):
 
     request: SelectObjectContentRequest
     size_bytes: int
-
-    async def __call__(self, content: "Content") -> "tuple[Ending, bytes]":
-        """Run the query, in a worker."""
-        from impl.services.select.job import run_on_object  # late: the node does without the SQL parser
-
-        return run_on_object(self, content)
 
 
 class Ending(msgspec.Struct):

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import Final
 
-from impl.access.bucket import Documents
 from impl.model import attribute
 from impl.protocol.events import Operation
 from impl.services.encryption.envelope import envelope_of
 from impl.services.outbox.entries import Delivery, Origin
+from impl.services.rules.bucket import Documents
 from impl.services.rules.elements import Subject
 from impl.services.rules.notification import Event
 from impl.services.rules.replication import STATUS, ReplicationConfiguration, ReplicationRule

@@ -5,20 +5,29 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate, pairwise
 from typing import Final
 from urllib.parse import quote
 
+from impl.api.s3.object.locks import retention_of
+from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import PUT_BYTES_MAX
-from impl.api.s3.wire import metadata
+from impl.api.s3.wire import lock_headers, metadata, sse, xml, xml_structs
 from impl.api.s3.wire.text import xml_text
 from impl.config.rules import Target
 from impl.errors import AmberioError, TargetUnavailable
+from impl.model import Head, stays_in_bucket
+from impl.protocol.retention import Lock
+from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content
 from impl.services.jobs.delivery import Body, DeliveryClient, Reply
-from impl.services.rules.replication import LATEST_HEADER, Stamp
+from impl.services.jobs.replicator import Outdated, Refused
+from impl.services.rules.bucket import OTHER_APIS
+from impl.services.rules.lifecycle import STORAGE_CLASS
+from impl.services.rules.notification import Event
+from impl.services.rules.object_lock import LegalHold
+from impl.services.rules.replication import LATEST_HEADER, STAMP_HEADER, Destination, Stamp
 
 PART_BYTES: Final = 1024**3
 """For a body that is too large for one request, and was not uploaded in parts."""
@@ -31,30 +40,26 @@ _FINAL_CODES: Final = frozenset((
 """Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is mended."""
 
 
-class Refused(AmberioError):
-    """The store will never take this change."""
+class S3Remote:
+    """A `RemoteObject` in an S3 store. Raises Refused if its URL could mean anything else: the operator signs it."""
 
+    def __init__(
+        self, client: DeliveryClient, target: Target, destination: Destination, key: str, stamp: Stamp
+    ) -> None:
+        if destination.name in OTHER_APIS or not stays_in_bucket(key):
+            raise Refused(f"the key {key!r} in the bucket {destination.name} may not be an object for the destination")
+        self._client = client
+        self._target = target
+        self._destination = destination
+        self._url = f"/{destination.name}/{quote(key)}"
+        self._common = {STAMP_HEADER: str(stamp)}
+        if destination.account:
+            self._common["x-amz-expected-bucket-owner"] = destination.account
 
-class Outdated(AmberioError):
-    """The store has reached this change's position, with `latest`. `copy` is its id for this very version, if any."""
-
-    def __init__(self, text: str, latest: Stamp, copy: str | None) -> None:
-        super().__init__(text)
-        self.latest = latest
-        self.copy = copy
-
-
-@dataclass(frozen=True)
-class RemoteObject:
-    """The object at `url`; every request has the headers `common`. Raises Refused, Outdated, TargetUnavailable."""
-
-    delivery_client: DeliveryClient
-    target: Target
-    url: str
-    common: Mapping[str, str]
-
-    async def put(self, content: Content, headers: Mapping[str, str]) -> str:
+    async def put(self, content: Content, lock: Lock) -> str:
         """Write a version, in the parts that it was uploaded in so that it keeps its ETag. Returns its id there."""
+        headers = self._headers(content.head, lock)
+        content = content._replace(head=revealed(content.head, content.key))
         size_bytes, sizes = content.head.size_bytes, metadata.part_sizes(content.head.attributes)
         if sizes:
             reply = await self._upload(content, headers, [0, *accumulate(sizes)])
@@ -65,14 +70,34 @@ class RemoteObject:
             reply = await self._send("PUT", "", {**headers, **checksum}, _span(content, 0, size_bytes))
         return reply.headers.get("x-amz-version-id", "null")[:1024]
 
-    async def mark(self) -> None:
+    async def add_delete_marker(self) -> None:
         """Add a delete marker."""
         await self._send("DELETE", "", {})
 
-    async def amend(self, version: str, sub_resource: str, document: bytes) -> None:
+    async def amend(self, copy: str, event: Event, version: Head, lock: Lock) -> None:
         """Replace the tags, the retention or the legal hold of a version."""
+        if event == "ObjectRetention:Put":
+            sub_resource, document = "retention", xml_structs.write(retention_of(lock))
+        elif event == "ObjectLegalHold:Put":
+            sub_resource, document = "legal-hold", xml_structs.write(LegalHold(lock.hold or "OFF"))
+        else:
+            sub_resource, document = "tagging", xml.tagging(metadata.tags_of(version.attributes))
         headers = {"content-md5": base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()}
-        await self._send("PUT", f"?{sub_resource}=&versionId={quote(version, safe='')}", headers, Body.of(document))
+        await self._send("PUT", f"?{sub_resource}=&versionId={quote(copy, safe='')}", headers, Body.of(document))
+
+    def _headers(self, version: Head, lock: Lock) -> dict[str, str]:
+        """What a copy inherits, and the lock and the kind of encryption."""
+        destination = self._destination
+        headers = dict(metadata.without_checksum(version.attributes)) | lock_headers.of_retention(lock)
+        headers["content-type"] = version.content_type
+        if lock.hold is not None:
+            headers[lock_headers.HOLD] = lock.hold
+        if destination.storage_class:
+            headers[STORAGE_CLASS] = destination.storage_class
+        if (envelope := envelope_of(version.attributes)) is not None:
+            mode, key = envelope.method.mode, destination.encryption_configuration
+            headers.update(sse.response_headers(Method(mode, key.key_id if key and mode == "aws:kms" else ""), {}))
+        return headers
 
     async def _upload(self, content: Content, headers: Mapping[str, str], cuts: Sequence[int]) -> Reply:
         begun = await self._send("POST", "?uploads=", headers)
@@ -90,13 +115,11 @@ class RemoteObject:
             raise
 
     async def _send(self, method: str, query: str, headers: Mapping[str, str], body: Body = _EMPTY) -> Reply:
-        reply = await self.delivery_client.request(
-            self.target, method, self.url + query, {**self.common, **headers}, body
-        )
+        reply = await self._client.request(self._target, method, self._url + query, {**self._common, **headers}, body)
         code, message = _text(reply, "Code"), _text(reply, "Message")
         if reply.status < 300 and not code:  # CompleteMultipartUpload may fail after its 200
             return reply
-        text = f"the target {self.target.name} answers {reply.status} {code}: {message}"
+        text = f"the target {self._target.name} answers {reply.status} {code}: {message}"
         if code == "PreconditionFailed" and (latest := Stamp.of(reply.headers.get(LATEST_HEADER, ""))):
             raise Outdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
         is_locked = code == "AccessDenied" and "protected by object lock" in message

@@ -4,15 +4,19 @@ What lists of buckets and most requests need is in the head's attributes. The do
 bucket are in its body, as JSON. So one read of the register returns everything about a bucket.
 """
 
+import re
 from functools import lru_cache
+from ipaddress import AddressValueError, IPv4Address
 from typing import Annotated, Final, Literal
 
 import msgspec
 
 from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfiguration, decode_acl, encode_acl
-from impl.access.errors import InvalidRequest
+from impl.access.iam.bindings import bound
+from impl.access.policy import Policy, parse
 from impl.access.principal import Bindings
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.s3_errors import InvalidBucketName, InvalidRequest
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.lifecycle import LifecycleConfiguration
 from impl.services.rules.notification import NotificationConfiguration
@@ -35,6 +39,14 @@ _REGION: Final = "region"
 _VERSIONING: Final = "versioning"
 _ACL: Final = "acl"
 _CREATION_ID: Final = "creation-id"
+OTHER_APIS: Final = frozenset({"internal", "iceberg", "delta-sharing"})
+"""The first segments of other APIs' URLs. A request for an object in such a bucket could be a call of that API."""
+_LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
+BUCKET_NAMES_MAX: Final = 1024
+"""How many valid names are remembered, as every request has one."""
+_BUCKET: Final = re.compile(rf"(?=.{{3,63}}\Z){_LABEL}(?:\.{_LABEL})*")
+_RESERVED_STARTS: Final = ("xn--", "sthree-", "amzn-s3-demo-")
+_RESERVED_ENDS: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 
 
 class Tag(msgspec.Struct, frozen=True):
@@ -117,6 +129,12 @@ class Bucket(msgspec.Struct, frozen=True):
         return self.versioning == "Enabled"
 
     @property
+    def policy(self) -> Policy | None:
+        """Its policy, parsed."""
+        text = self.documents.policy
+        return bound(parse, text.encode(), self.name, self.documents.policy_bindings) if text else None
+
+    @property
     def blocked(self) -> PublicAccessBlockConfiguration:
         """The public access block in force."""
         return self.documents.public_access_block or _NOTHING_BLOCKED
@@ -158,6 +176,11 @@ def placeholder(name: str, created_ms: int, region: str) -> Bucket:
 def path_of(name: str) -> str:
     """The path of a bucket's register."""
     return START + name
+
+
+def object_path(bucket: str, key: str) -> str:
+    """The path of an object's register. Bucket names contain no slash, so no two objects share a path."""
+    return f"{bucket}/{key}"
 
 
 @lru_cache(maxsize=DECODED_MAX)
@@ -208,3 +231,37 @@ def body(bucket: Bucket) -> bytes:
             f"{DOCUMENTS_BYTES_MAX} are kept."
         )
     return msgspec.json.encode(bucket.documents)
+
+
+@lru_cache(maxsize=BUCKET_NAMES_MAX)
+def check_bucket_name(name: str) -> str:
+    """The name, if it is valid for a general purpose bucket in S3. Every such name is also a valid host name.
+
+    Raises InvalidBucketName.
+    """
+    if not _BUCKET.fullmatch(name):
+        raise InvalidBucketName(
+            f"The specified bucket is not valid: {name[:80]!r}. Use 3 to 63 lower-case letters, digits, hyphens and "
+            "dots; each label between dots begins and ends with a letter or digit.",
+            BucketName=name[:255],
+        )
+    if name.startswith(_RESERVED_STARTS) or name.endswith(_RESERVED_ENDS):
+        raise InvalidBucketName(
+            f"The specified bucket is not valid: {name!r} begins or ends as only names that S3 reserves do.",
+            BucketName=name,
+        )
+    if name in OTHER_APIS:
+        raise InvalidBucketName(
+            f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
+        )
+    if _is_ipv4(name):
+        raise InvalidBucketName(f"The specified bucket is not valid: {name!r} reads as an IP address.", BucketName=name)
+    return name
+
+
+def _is_ipv4(name: str) -> bool:
+    try:
+        IPv4Address(name)
+    except AddressValueError:
+        return False
+    return True

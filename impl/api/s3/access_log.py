@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_plus
 
 from impl.access.arns import canonical_user_id
-from impl.access.bucket import Bucket
 from impl.api.http.exchange import Request, Response
 from impl.api.s3.operations import ROWS
+from impl.services.rules.bucket import Bucket
 
 FIELD_CHARS_MAX: Final = 4096
 _SAFE: Final = punctuation.replace('"', "").replace("\\", "")

@@ -1,64 +1,55 @@
-"""S3's errors: one class for each code, with its HTTP status, S3's message, and what to do about it.
+"""The errors that AWS defines for access control, buckets and objects: one class for each code.
 
-Details go into the message, or into a separate element (`NoSuchKey(Key="a")`). The only other modules that define S3
-errors are `auth_errors.py`, for forms and chunked bodies, and `impl/access/errors.py`, for access control.
-`error_responses.py` makes answers of them.
+Every API reports denials with these codes, and services raise those about buckets. Details go into the message, or
+into a named field (`NoSuchKey(Key="a")`). No message contains a secret, a signing key or the correct signature.
 """
 
-from impl.access.errors import (
-    AccessDenied as AccessDenied,
-)
-from impl.access.errors import (
-    AuthorizationHeaderMalformed as AuthorizationHeaderMalformed,
-)
-from impl.access.errors import (
-    AuthorizationQueryParametersError as AuthorizationQueryParametersError,
-)
-from impl.access.errors import (
-    InvalidAccessKeyId as InvalidAccessKeyId,
-)
-from impl.access.errors import (
-    InvalidArgument as InvalidArgument,
-)
-from impl.access.errors import (
-    InvalidRequest as InvalidRequest,
-)
-from impl.access.errors import (
-    InvalidToken as InvalidToken,
-)
-from impl.access.errors import (
-    MalformedPolicy as MalformedPolicy,
-)
-from impl.access.errors import (
-    MissingSecurityHeader as MissingSecurityHeader,
-)
-from impl.access.errors import (
-    NoSuchBucket as NoSuchBucket,
-)
-from impl.access.errors import (
-    Pairs as Pairs,
-)
-from impl.access.errors import (
-    RequestExpired as RequestExpired,
-)
-from impl.access.errors import (
-    RequestTimeTooSkewed as RequestTimeTooSkewed,
-)
-from impl.access.errors import (
-    S3Error as S3Error,
-)
-from impl.access.errors import (
-    SignatureDoesNotMatch as SignatureDoesNotMatch,
-)
-from impl.access.errors import (
-    XAmzContentSHA256Mismatch as XAmzContentSHA256Mismatch,
-)
+from typing import ClassVar
+
+from impl.errors import AmberioError
+
+Pairs = tuple[tuple[str, str], ...]
+
+
+class S3Error(AmberioError):
+    """Base of the errors with AWS's codes.
+
+    `message` is the default for `text`. `details` become elements of the answer's XML, in the order given (`None` is
+    left out); `headers` are added to the answer. For `docs/reference/errors.md`, `message` is the cause of an error
+    that has no docstring.
+    """
+
+    message: ClassVar[str] = "We encountered an internal error. Please try again."
+
+    def __init__(self, text: str | None = None, *, headers: Pairs = (), **details: str | int | None) -> None:
+        super().__init__(text or self.message)
+        self.headers = headers
+        self.details: Pairs = tuple((name, str(value)) for name, value in details.items() if value is not None)
 
 
 class AccessControlListNotSupported(S3Error):
     code, status = "AccessControlListNotSupported", 400
     message = "The bucket does not allow ACLs"
     remedy = "Use a bucket policy ([access](access.md))."
+
+
+class AccessDenied(S3Error):
+    """The key, the policy of the bucket or the ACL of the object does not allow this."""
+
+    code, status, message = "AccessDenied", 403, "Access Denied"
+    remedy = "Give the reference in the answer to the owner, who can [look up why](iam.md#why-was-this-denied)."
+
+
+class AuthorizationHeaderMalformed(S3Error):
+    code, status = "AuthorizationHeaderMalformed", 400
+    message = "The authorization header that you provided is not valid."
+    remedy = "Check the header `Authorization`; its region must be the `s3.region` of the cluster."
+
+
+class AuthorizationQueryParametersError(S3Error):
+    code, status = "AuthorizationQueryParametersError", 400
+    message = "The authorization query parameters that you provided are not valid."
+    remedy = "Presign the URL again; it can be valid for up to 7 days."
 
 
 class BadDigest(S3Error):
@@ -113,6 +104,11 @@ class EntityTooSmall(S3Error):
     remedy = "Use larger parts; only the last may be smaller than `s3.part_bytes_min`."
 
 
+class ExpiredToken(S3Error):
+    code, status, message = "ExpiredToken", 400, "The provided token has expired."
+    remedy = "Get a new session from STS."
+
+
 class IllegalLocationConstraintException(S3Error):
     code, status = "IllegalLocationConstraintException", 400
     message = "The specified location constraint is not the region of this cluster."
@@ -131,6 +127,23 @@ class IncompleteBody(S3Error):
     remedy = "Send the request again, with all bytes."
 
 
+class IncorrectNumberOfFilesInPostRequest(S3Error):
+    code, status = "IncorrectNumberOfFilesInPostRequest", 400
+    message = "POST requires exactly one file upload per request."
+    remedy = "Send one file in each form."
+
+
+class InvalidAccessKeyId(S3Error):
+    code, status = "InvalidAccessKeyId", 403
+    message = "The access key ID that you provided does not exist in our records."
+    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](iam.md)."
+
+
+class InvalidArgument(S3Error):
+    code, status, message = "InvalidArgument", 400, "An argument of the request is not valid."
+    remedy = "Correct the argument that the message names."
+
+
 class InvalidBucketAclWithObjectOwnership(S3Error):
     code, status = "InvalidBucketAclWithObjectOwnership", 400
     message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
@@ -145,6 +158,13 @@ class InvalidBucketName(S3Error):
 class InvalidBucketState(S3Error):
     code, status, message = "InvalidBucketState", 409, "The request is not valid for the current state of the bucket."
     remedy = "Enable versioning first, and keep it enabled: object lock and replication need it."
+
+
+class InvalidChunkSizeError(S3Error):
+    """A signed chunk is buffered until its signature is verified, so its size is limited."""
+
+    code, status, message = "InvalidChunkSizeError", 403, "The chunk is larger than is allowed here."
+    remedy = "Use smaller chunks."
 
 
 class InvalidDigest(S3Error):
@@ -202,6 +222,11 @@ class InvalidRange(S3Error):
     remedy = "Ask for bytes that the object has."
 
 
+class InvalidRequest(S3Error):
+    code, status, message = "InvalidRequest", 400, "The request is not valid."
+    remedy = "Correct what the message names."
+
+
 class InvalidRetentionPeriod(S3Error):
     code, status = "InvalidRetentionPeriod", 400
     message = "The default retention period must be between one day and 100 years."
@@ -225,6 +250,11 @@ class InvalidTargetBucketForLogging(S3Error):
     remedy = "Create a bucket for the logs, with the same account."
 
 
+class InvalidToken(S3Error):
+    code, status, message = "InvalidToken", 400, "The provided token is malformed or otherwise not valid."
+    remedy = "Send a session's token with its key and no other; if the session was revoked, get a new one."
+
+
 class InvalidURI(S3Error):
     code, status, message = "InvalidURI", 400, "Couldn't parse the specified URI."
     remedy = "Percent-encode the key in UTF-8."
@@ -245,6 +275,19 @@ class MalformedPOSTRequest(S3Error):
     code, status = "MalformedPOSTRequest", 400
     message = "The body of your POST request is not well-formed multipart/form-data."
     remedy = "Send the form as browsers do."
+
+
+class MalformedPolicy(S3Error):
+    code, status, message = "MalformedPolicy", 400, "This policy contains invalid Json"
+    remedy = "Correct the place in the policy that the message names."
+
+
+class MalformedTrailerError(S3Error):
+    """Trailing headers that are malformed, or differ from those announced in x-amz-trailer; nothing was written."""
+
+    code, status = "MalformedTrailerError", 400
+    message = "The request contained trailing data that was not well-formed or did not conform to our published schema."
+    remedy = "Send the trailing headers that `x-amz-trailer` announces."
 
 
 class MalformedXML(S3Error):
@@ -287,6 +330,16 @@ class MissingRequestBody(S3Error):
     remedy = "Send the document that the operation takes."
 
 
+class MissingSecurityHeader(S3Error):
+    code, status, message = "MissingSecurityHeader", 400, "Your request is missing a required header."
+    remedy = "Send the header that the message names."
+
+
+class NoSuchBucket(S3Error):
+    code, status, message = "NoSuchBucket", 404, "The specified bucket does not exist"
+    remedy = "Check the name of the bucket, or create it."
+
+
 class NoSuchBucketPolicy(S3Error):
     code, status, message = "NoSuchBucketPolicy", 404, "The bucket policy does not exist"
     remedy = "None is needed: the bucket has no policy."
@@ -308,16 +361,16 @@ class NoSuchKey(S3Error):
     remedy = "Check the key; it may have been deleted."
 
 
-class NoSuchObjectLockConfiguration(S3Error):
-    code, status = "NoSuchObjectLockConfiguration", 404
-    message = "The specified object does not have a ObjectLock configuration"
-    remedy = "None is needed: the version has no retention, or never had a legal hold."
-
-
 class NoSuchLifecycleConfiguration(S3Error):
     code, status = "NoSuchLifecycleConfiguration", 404
     message = "The lifecycle configuration does not exist"
     remedy = "None is needed: the bucket has no such rules."
+
+
+class NoSuchObjectLockConfiguration(S3Error):
+    code, status = "NoSuchObjectLockConfiguration", 404
+    message = "The specified object does not have a ObjectLock configuration"
+    remedy = "None is needed: the version has no retention, or never had a legal hold."
 
 
 class NoSuchPublicAccessBlockConfiguration(S3Error):
@@ -389,10 +442,41 @@ class ReplicationConfigurationNotFound(S3Error):
     remedy = "None is needed: the bucket has no such rules."
 
 
+class RequestExpired(S3Error):
+    code, status, message = "AccessDenied", 403, "Request has expired"
+    remedy = "Sign the request, or presign the URL, again."
+
+
+class RequestIsNotMultiPartContent(S3Error):
+    code, status = "RequestIsNotMultiPartContent", 400
+    message = "Bucket POST must be of the enclosure type multipart/form-data."
+    remedy = "Set the enctype of the form to `multipart/form-data`."
+
+
+class RequestTimeTooSkewed(S3Error):
+    code, status = "RequestTimeTooSkewed", 403
+    message = "The difference between the request time and the current time is too large."
+    remedy = "Set the clocks of client and node; they may differ by 15 minutes."
+
+
 class ServerSideEncryptionConfigurationNotFound(S3Error):
     code, status = "ServerSideEncryptionConfigurationNotFoundError", 404
     message = "The server side encryption configuration was not found"
     remedy = "None is needed: the bucket encrypts only the objects whose requests ask for it."
+
+
+class SignatureDoesNotMatch(S3Error):
+    code, status = "SignatureDoesNotMatch", 403
+    message = (
+        "The request signature we calculated does not match the signature you provided. Check your key and signing "
+        "method."
+    )
+    remedy = "Check the secret, and that no proxy changes the host, the path or signed headers."
+
+
+class UnexpectedContent(S3Error):
+    code, status, message = "UnexpectedContent", 400, "This request does not support content"
+    remedy = "Send the request without a body."
 
 
 class UnresolvableGrantByEmailAddress(S3Error):
@@ -401,14 +485,15 @@ class UnresolvableGrantByEmailAddress(S3Error):
     remedy = "Name the grantee by its canonical user id."
 
 
-class UnexpectedContent(S3Error):
-    code, status, message = "UnexpectedContent", 400, "This request does not support content"
-    remedy = "Send the request without a body."
-
-
 class UserKeyMustBeSpecified(S3Error):
     code, status = "UserKeyMustBeSpecified", 400
     message = (
         "The bucket POST must contain the specified field name. If it is specified, check the order of the fields."
     )
     remedy = "Add the field `key` before the file."
+
+
+class XAmzContentSHA256Mismatch(S3Error):
+    code, status = "XAmzContentSHA256Mismatch", 400
+    message = "The provided 'x-amz-content-sha256' header does not match what was computed."
+    remedy = "Send the request again; if it fails again, check how the client hashes bodies."
