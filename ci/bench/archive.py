@@ -18,7 +18,7 @@ from typing import Final
 from ci.bench import cluster
 from impl.archive.interface import Archive
 from impl.archive.s3 import open_s3
-from impl.archive.settings import S3Settings
+from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealClock, RealRandom
 from impl.errors import NotInArchive
 from tracegen.backends.spawning import free_ports
@@ -79,7 +79,7 @@ def _config(directory: Path, port: int, archive_port: int) -> Path:
 
 
 async def _put_all(port: int) -> float:
-    settings = S3Settings(BUCKET, "us-east-1", f"http://127.0.0.1:{port}", "key", "secret")
+    settings = S3ArchiveSettings(BUCKET, "us-east-1", f"http://127.0.0.1:{port}", "key", "secret")
     archive = await open_s3(settings, RealClock(), RealRandom())
     await _until_there(archive)
     began_s = time.perf_counter()

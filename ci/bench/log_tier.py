@@ -18,11 +18,12 @@ from functools import partial
 from pathlib import Path
 
 from impl.archive.directory import open_directory
+from impl.config.schema import MIB
+from impl.config.tiers import LogSettings
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.logtier.log.file import SEGMENT_BYTES, Contents, FileLog
 from impl.logtier.log.interface import BLIND, Proposal
 from impl.logtier.service import LogService
-from impl.logtier.settings import MIB, LogSettings
 from impl.logtier.tier import Surroundings
 from impl.model import Ballot, Head, Register
 from impl.server.main import YOUNG_OBJECTS_MAX

@@ -6,9 +6,9 @@ from itertools import islice
 from typing import Final
 
 from impl.api.s3.wire import properties, sse, xml_structs
+from impl.config.storage import DEFAULT_KEY, EncryptionSettings
 from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.master import configured
-from impl.keys.settings import DEFAULT_KEY, EncryptionSettings
 from impl.model import ENVELOPE
 from impl.s3_errors import InvalidQuery
 from impl.services.encryption import frames

@@ -10,34 +10,34 @@ whole.
 
 Buckets belong to accounts. So to replace a key, add another one with the same name, and remove the first one later.
 
-`load` reports all faults at once. No error or repr shows a value from this file, as any of them may be a misplaced
+`load` reports all errors at once. No error or repr shows a value from this file, as any of them may be a misplaced
 secret.
 """
 
 import hashlib
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
 from impl.access.arns import account_id
 from impl.access.principal import NOBODY, Principal, of_account
-from impl.config.section import Faults, Section
+from impl.config.schema import Match, Section, read
+from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 
 KEYS_MAX: Final = 10_000
 FILE_BYTES_MAX: Final = 8 * 1024 * 1024
-ACCESS_KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{2,127}")
-SECRET: Final = re.compile(r"[\x21-\x7e]{8,256}")
-TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]{20,256}=*")
+_NAME_CHARACTERS: Final = "letters, digits or any of _.+@-, a letter or digit first"
+ACCESS_KEY_ID: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{2,127}", f"use 3 to 128 {_NAME_CHARACTERS}")
+NAME: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{0,127}", f"use 1 to 128 {_NAME_CHARACTERS}")
+SECRET: Final = Match(r"[!-~]{8,256}", "use 8 to 256 printable ASCII characters without spaces, better 40 random ones")
+TOKEN: Final = Match(r"[A-Za-z0-9._~+/-]{20,256}=*", "use 20 to 256 random letters, digits or any of ._~+/-")
 """A b64token of RFC 6750. The token alone grants access, so it must be hard to guess."""
-NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{0,127}")
-_SHOWN: Final = frozenset({"missing", "empty", "an unknown key"})
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -159,27 +159,33 @@ class KeyRing:
         self.keys = credentials or Credentials(())
 
 
-class _DiscreetFaults(Faults):
-    """Faults that do not quote values."""
+class _KeyEntry(Section, frozen=True):
+    access_key_id: Annotated[str, ACCESS_KEY_ID]
+    secret: Annotated[str, SECRET]
+    name: Annotated[str, NAME] = ""
+    root: bool = False
+    token: Annotated[str, TOKEN] = ""
 
-    def add(self, key: str, seen: object, right: str, but: bool = False) -> None:
-        super().add(key, seen if seen in _SHOWN else "(hidden)", right, but)
+
+class _KeysFile(Section, frozen=True):
+    keys: tuple[_KeyEntry, ...]
 
 
 def load(file: Path) -> Credentials:
-    """Read and check a credentials file. Raises ConfigError with one line for each fault."""
+    """Read and check a credentials file. Raises ConfigError with one line for each error."""
     tree = _parse(file)
-    faults = _DiscreetFaults(file.name)
-    faults.gather(lambda: _refuse_exposed(file))
-    root = Section("", tree, faults)
-    entries = root.sections("keys", required=True)
-    if len(entries) > KEYS_MAX:
-        root.fault("keys", "(hidden)", f"there are {len(entries)} keys; use at most {KEYS_MAX}")
-        entries = []
-    credentials = [_read(entry) for entry in entries]
+    errors = Errors(file.name, hides_values=True)
+    errors.gather(lambda: _refuse_exposed(file))
+    root = Source(tree, errors)
+    if isinstance(listed := root.at("keys").value, list) and len(listed) > KEYS_MAX:
+        root.error("keys", HIDDEN, f"there are {len(listed)} keys; use at most {KEYS_MAX}")
+        errors.raise_any()
+    credentials = [
+        Credential(Identity(key.access_key_id, key.name or key.access_key_id, key.root), key.secret, key.token)
+        for key in read(_KeysFile, root).keys
+    ]
     _refuse_repeated(root, credentials)
-    root.refuse_unknown()
-    faults.raise_any()
+    errors.raise_any()
     return Credentials(credentials)
 
 
@@ -206,44 +212,25 @@ def _parse(file: Path) -> dict[object, object]:
     return tree
 
 
-def _read(entry: Section) -> Credential:
-    access_key_id, secret = entry.text("access_key_id"), entry.text("secret")
-    name = entry.text("name", access_key_id)
-    if access_key_id and not ACCESS_KEY_ID.fullmatch(access_key_id):
-        entry.fault(
-            "access_key_id", "(hidden)", "use 3 to 128 letters, digits or any of _.+@-, a letter or digit first"
-        )
-    elif name and not NAME.fullmatch(name):
-        entry.fault("name", "(hidden)", "use 1 to 128 letters, digits or any of _.+@-, a letter or digit first")
-    if secret and not SECRET.fullmatch(secret):
-        entry.fault(
-            "secret", "(hidden)", "use 8 to 256 printable ASCII characters without spaces, better 40 random ones"
-        )
-    token = entry.text("token", "")
-    if token and not TOKEN.fullmatch(token):
-        entry.fault("token", "(hidden)", "use 20 to 256 letters, digits or any of ._~+/-, all of them random")
-    return Credential(Identity(access_key_id, name, entry.boolean("root", False)), secret, token)
-
-
-def _refuse_repeated(root: Section, credentials: list[Credential]) -> None:
+def _refuse_repeated(root: Source, credentials: list[Credential]) -> None:
     first: dict[str, int] = {}
     for position, credential in enumerate(credentials):
         earlier = first.setdefault(credential.identity.access_key_id, position)
         if earlier != position and credential.identity.access_key_id:
-            root.fault(
-                f"keys[{position}].access_key_id", "(hidden)", f"it is already that of keys[{earlier}]; give another"
+            root.error(
+                f"keys[{position}].access_key_id", HIDDEN, f"it is already that of keys[{earlier}]; give another"
             )
     tokens: dict[str, int] = {}
     for position, credential in enumerate(credentials):
         meant = first.get(credential.identity.name, position)
         if credentials[meant].identity.name != credential.identity.name:
-            root.fault(
+            root.error(
                 f"keys[{position}].name",
-                "(hidden)",
+                HIDDEN,
                 f"it is the access_key_id of keys[{meant}], which belongs to another account; give another",
             )
         if credential.token and tokens.setdefault(credential.token, position) != position:
-            root.fault(f"keys[{position}].token", "(hidden)", f"keys[{tokens[credential.token]}] has it; give another")
+            root.error(f"keys[{position}].token", HIDDEN, f"keys[{tokens[credential.token]}] has it; give another")
 
 
 def _digest(token: str) -> bytes:

@@ -11,8 +11,8 @@ import msgspec
 from impl.access.arns import account_id
 from impl.access.evaluator import Verdict
 from impl.access.principal import Principal
+from impl.config.storage import DEFAULT_KEY
 from impl.keys.master import MasterKeys
-from impl.keys.settings import DEFAULT_KEY
 from impl.s3_errors import AccessDenied
 
 HEADER: Final = "x-amberio-denial"

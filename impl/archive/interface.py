@@ -16,9 +16,9 @@ from typing import Final, Protocol
 
 import msgspec
 
+from impl.config.tiers import KEY_BYTES_MAX
 from impl.errors import InvalidArgument
 
-KEY_BYTES_MAX: Final = 1024
 PAGE_MAX: Final = 1000
 """The most objects in one page of a list."""
 DIGEST_NAME: Final = "amberio-sha256"

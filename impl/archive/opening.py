@@ -2,7 +2,7 @@
 
 from impl.archive.directory import open_directory
 from impl.archive.interface import Archive
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import ArchiveSettings
 from impl.environment import Clock, Disk, Random
 
 

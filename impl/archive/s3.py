@@ -23,7 +23,7 @@ from impl.archive.failures import as_archive_error
 from impl.archive.interface import CONTENT_TYPE, Archived, Listed, Page
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
-from impl.archive.settings import S3Settings
+from impl.config.tiers import S3ArchiveSettings
 from impl.environment import Clock, Random
 from impl.errors import (
     AmberioError,
@@ -53,7 +53,9 @@ Response = Mapping[str, Any]
 """boto3's answer to a request."""
 
 
-async def open_s3(settings: S3Settings, clock: Clock, random: Random, limits: Limits | None = None) -> RemoteArchive:
+async def open_s3(
+    settings: S3ArchiveSettings, clock: Clock, random: Random, limits: Limits | None = None
+) -> RemoteArchive:
     """Open this bucket as an archive. Whether the bucket exists shows only with the first request."""
     limits = limits or Limits()
     threads = ThreadPoolExecutor(limits.in_flight_max, "archive")
@@ -62,7 +64,7 @@ async def open_s3(settings: S3Settings, clock: Clock, random: Random, limits: Li
     return RemoteArchive(S3Bucket(client, settings.bucket, threads, limits.attempt_s, clock), limits, clock, random)
 
 
-def _client(settings: S3Settings, connections: int) -> Any:
+def _client(settings: S3ArchiveSettings, connections: int) -> Any:
     config = Config(
         connect_timeout=settings.connect_s,
         read_timeout=settings.read_s,

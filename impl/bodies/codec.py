@@ -10,9 +10,10 @@ from functools import cache
 from itertools import combinations
 
 from impl.bodies.backends import BACKENDS, Backend, Bytes, Copies
-from impl.errors import InternalError
+from impl.config.storage import LRC_BACKEND, RS_BACKEND, BodySettings
+from impl.errors import ConfigError, InternalError
 from impl.model import Code
-from impl.protocol.striping import groups, tolerance
+from impl.protocol.striping import WIDTH_MAX, groups, tolerance
 
 
 def shard_bytes(code: Code, size_bytes: int) -> int:
@@ -62,6 +63,23 @@ def undecodable(code: Code) -> tuple[int, ...] | None:
         if b"".join(found.values()) != basis:
             return lost
     return None
+
+
+def check_codes(bodies: BodySettings) -> None:
+    """Verify that the libraries decode each configured code after any loss that it tolerates. Raises ConfigError."""
+    errors = []
+    for code in filter(None, bodies.codes.values()):
+        if code.width > WIDTH_MAX or (code.local and code.k % code.local):
+            continue  # already reported by the configuration's reader
+        try:
+            if (lost := undecodable(code)) is not None:
+                better = f"{LRC_BACKEND} or liberasurecode" if code.local else RS_BACKEND
+                why = f"the backend {code.backend} cannot decode it without the shards {list(lost)}"
+                errors.append(f"bodies has {code}: {why}; use {better}")
+        except InternalError as error:
+            errors.append(f"bodies has {code}: {error}")
+    if errors:
+        raise ConfigError("\n".join(errors))
 
 
 def _with_parities(code: Code, data: Sequence[Bytes]) -> list[Bytes]:

@@ -12,8 +12,8 @@ from impl.api.admin.configuration import Backup
 from impl.cli.declaring import AsJson, command, group
 from impl.cli.output import print_for_people, print_json, size, table, warn
 from impl.cli.session import CommandError, Session
+from impl.config.cluster import NodeSettings
 from impl.config.file import load
-from impl.config.settings import NodeSettings
 from impl.host.progress import progress
 from impl.services.admin import node_backup
 from impl.storage.layout import NEEDS_ARCHIVE

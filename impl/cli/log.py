@@ -103,7 +103,8 @@ def reseed(config: Config, as_json: AsJson = False) -> None:
 
 
 async def _serve(settings: Settings) -> None:
-    stop, (host, port) = asyncio.Event(), settings.log.address
+    assert settings.log.address is not None
+    stop, host, port = asyncio.Event(), settings.log.address.host, settings.log.address.port
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     with ExitStack() as locks:

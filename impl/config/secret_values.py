@@ -13,7 +13,7 @@ _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|acces
 
 
 def written_secrets(tree: object, key: str = "") -> Iterator[tuple[str, str]]:
-    """The key and text of each secret that stands in the tree itself, not as a variable. Who has a key is none."""
+    """The key and text of each secret that is written in the tree, not as a variable. Key ids do not count."""
     for name, value, is_secret in _texts(tree, key, False):
         if is_secret and value and not name.endswith("access_key_id") and not VARIABLE.fullmatch(value):
             yield name, value
@@ -27,7 +27,7 @@ def without_secrets(tree: object, key: str = "", is_secret: bool = False) -> obj
     """
     if isinstance(tree, dict):
         return {
-            name: without_secrets(part, _below(key, name), is_secret or _names_a_secret(name))
+            name: without_secrets(part, _below(key, name), is_secret or names_a_secret(name))
             for name, part in tree.items()
         }
     if isinstance(tree, list):
@@ -40,7 +40,7 @@ def without_secrets(tree: object, key: str = "", is_secret: bool = False) -> obj
 def _texts(tree: object, key: str, is_secret: bool) -> Iterator[tuple[str, str, bool]]:
     if isinstance(tree, dict):
         for name, part in tree.items():
-            yield from _texts(part, _below(key, name), is_secret or _names_a_secret(name))
+            yield from _texts(part, _below(key, name), is_secret or names_a_secret(name))
     elif isinstance(tree, list):
         for at, part in enumerate(tree):
             yield from _texts(part, f"{key}[{at}]", is_secret)
@@ -52,5 +52,6 @@ def _below(key: str, name: object) -> str:
     return f"{key}.{name}" if key else str(name)
 
 
-def _names_a_secret(name: object) -> bool:
+def names_a_secret(name: object) -> bool:
+    """Does a key with this name hold a secret?"""
     return isinstance(name, str) and _SECRET.fullmatch(name) is not None

@@ -4,25 +4,25 @@ import ssl
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-import msgspec
-
+from impl.config.schema import Section
 from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 
 
-class TlsSettings(msgspec.Struct, frozen=True):
-    """PEM files: the certificate, followed by its chain up to a root that clients trust, and its private key."""
+class TlsSettings(Section, frozen=True):
+    """TLS for clients, at each node's `tls_bind_addr`."""
 
     certificate_file: Path
+    """PEM: the node's certificate, followed by its chain."""
     key_file: Path
+    """PEM: its private key (chmod 600)."""
 
 
-class PeerTlsSettings(msgspec.Struct, frozen=True):
-    """PEM files for TLS between nodes: this node's certificate and key, and the authority that signs all of them."""
+class PeerTlsSettings(TlsSettings, frozen=True):
+    """Mutual TLS. Between nodes, it requires that each has a `peer_bind_addr`."""
 
-    certificate_file: Path
-    key_file: Path
     ca_file: Path
+    """PEM: the authority that signs the certificates of the other side."""
 
 
 class Certificate:
@@ -43,7 +43,7 @@ class Certificate:
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
-    """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its fault."""
+    """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its error."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1", "h2"])  # in this order: only gRPC clients, which offer no other, get h2
@@ -65,15 +65,15 @@ def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "
     return context
 
 
-def _refuse(faults: Sequence[str]) -> None:
-    if faults:
-        raise ConfigError("\n".join(faults))
+def _refuse(errors: Sequence[str]) -> None:
+    if errors:
+        raise ConfigError("\n".join(errors))
 
 
 def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequence[str]:
-    """Load the cluster's authority, and return the faults that prevent it."""
-    if faults := [*_check(file, f"{section}.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
-        return faults
+    """Load the cluster's authority, and return the errors that prevent it."""
+    if errors := [*_check(file, f"{section}.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
+        return errors
     try:
         context.load_verify_locations(file)
     except ssl.SSLError as error:
@@ -81,35 +81,35 @@ def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequen
     return []
 
 
-def _load(context: ssl.SSLContext, settings: TlsSettings | PeerTlsSettings, section: str) -> Sequence[str]:
-    """Load certificate and key, and return the faults that prevent it."""
+def _load(context: ssl.SSLContext, settings: TlsSettings, section: str) -> Sequence[str]:
+    """Load certificate and key, and return the errors that prevent it."""
     certificate, key = settings.certificate_file, settings.key_file
-    faults = [
+    errors = [
         *_check(certificate, f"{section}.certificate_file", b"-----BEGIN CERTIFICATE-----", "a certificate"),
         *_check(key, f"{section}.key_file", b" PRIVATE KEY-----", "a private key"),
     ]
     if key.exists() and (mode := exposed_mode(key)):
-        faults.append(f"{section}.key_file is {key}: others can read it (mode {mode}); chmod 600 it")
-    if faults:
-        return faults
+        errors.append(f"{section}.key_file is {key}: others can read it (mode {mode}); chmod 600 it")
+    if errors:
+        return errors
     try:
         context.load_cert_chain(certificate, key, password=lambda: b"")  # else an encrypted key asks at the terminal
     except ssl.SSLError as error:
-        return [_fault(settings, section, error)]
+        return [_explain(settings, section, error)]
     return []
 
 
-def _check(file: Path, name: str, mark: bytes, kind: str) -> Iterator[str]:
+def _check(file: Path, name: str, marker: bytes, kind: str) -> Iterator[str]:
     try:
         text = file.read_bytes()
     except OSError as error:
         yield f"{name} is {file}: cannot be read: {error.strerror}; give the path of a PEM file"
         return
-    if mark not in text:
+    if marker not in text:
         yield f"{name} is {file}: {kind} is not in it; give a PEM file with one"
 
 
-def _fault(settings: TlsSettings | PeerTlsSettings, section: str, error: ssl.SSLError) -> str:
+def _explain(settings: TlsSettings, section: str, error: ssl.SSLError) -> str:
     certificate, key = settings.certificate_file, settings.key_file
     if error.reason == "KEY_VALUES_MISMATCH":
         return (

@@ -11,9 +11,9 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
+from impl.config.storage import DEFAULT_KEY
 from impl.errors import KeyUnavailable, Overloaded
 from impl.keys.master import SEALED, MasterKey, MasterKeys
-from impl.keys.settings import DEFAULT_KEY
 from impl.model import CONTROL_START, Attributes, Head, Stored
 from impl.protocol.change import Condition
 from impl.protocol.events import Outcome

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from impl.config.storage import EncryptionSettings, KeySettings
 from impl.errors import BadSeal, KeyUnavailable
-from impl.keys.settings import DEFAULT_KEY, EncryptionSettings, KeySettings
 from impl.model import ENVELOPE
 
 SEALED: Final = re.compile(r"amk1\.(?P<key_id>[0-9a-f]{16})\.(?P<ciphertext>[A-Za-z0-9_-]+={0,2})")
@@ -89,7 +89,7 @@ def key_ids_in(name: str, value: str) -> set[str]:
 
 def configured(settings: EncryptionSettings, cluster_secret: str) -> MasterKeys:
     """A node's keys. The cluster's secret is the oldest version of the default key, so there always is one."""
-    return MasterKeys((*settings.keys, KeySettings(DEFAULT_KEY, cluster_secret)))
+    return MasterKeys((*settings.keys, KeySettings(secret=cluster_secret)))
 
 
 def _digest(context: str) -> bytes:

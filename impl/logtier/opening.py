@@ -28,7 +28,8 @@ def open_log(settings: Settings, locks: ExitStack) -> Log:
 
         return RedisLog(own.url, own.password, own.name, own.timeout_s)
     if own.backend == "server":
-        return RemoteLog(*own.address, settings.auth.cluster_secret, own.timeout_s)
+        assert own.address is not None
+        return RemoteLog(own.address.host, own.address.port, settings.auth.cluster_secret, own.timeout_s)
     return open_files(own.directory or Path(), locks)
 
 

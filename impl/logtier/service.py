@@ -9,11 +9,11 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import BackgroundTask
+from impl.config.tiers import LogSettings
 from impl.errors import NotReady
 from impl.logtier.drill import Drill
 from impl.logtier.objects import Objects
 from impl.logtier.reports import LogStatus
-from impl.logtier.settings import LogSettings
 from impl.logtier.shipper import Shipper
 from impl.logtier.tier import WAIT_S, Surroundings, Tier
 

@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from impl.archive.interface import Archive
+from impl.config.tiers import LogSettings
 from impl.environment import Clock, Random
 from impl.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.logtier import heads
@@ -22,7 +23,6 @@ from impl.logtier.cold.reader import CACHE_BYTES, Cold
 from impl.logtier.cold.runs import size_of
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, Log, Proposal
 from impl.logtier.meter import Meter
-from impl.logtier.settings import LogSettings
 from impl.logtier.trace import Trace
 from impl.storage.log.engine import Engine, Row
 from impl.storage.log.files import Files

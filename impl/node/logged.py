@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
 
+from impl.config.tiers import names_a_bucket
 from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
-from impl.logtier.settings import names_a_bucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
 from impl.node.coordinator import locks

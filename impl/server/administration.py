@@ -20,7 +20,8 @@ from impl.api.console.api import ConsoleApi
 from impl.api.http.routes import Route
 from impl.background import BackgroundTask, every
 from impl.cluster.secret import Secret
-from impl.config.settings import Address, Settings
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.environment import RealClock, RealRandom
 from impl.node.membership.addresses import addresses

@@ -8,7 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from impl.config.settings import NodeSettings, Settings
+from impl.config.cluster import NodeSettings
+from impl.config.settings import Settings
 from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.layout import NEEDS_ARCHIVE

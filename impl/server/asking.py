@@ -11,7 +11,7 @@ import urllib3
 
 from impl.api.http.exchange import ErrorBody
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
-from impl.config.settings import Address
+from impl.config.schema import Address
 from impl.errors import AmberioError, ConfigError, PeerError
 from impl.host.printable import brief
 

@@ -6,8 +6,9 @@ import sys
 from collections.abc import Awaitable, Callable
 
 from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
-from impl.config.file import WILDCARDS
-from impl.config.settings import Address, Settings
+from impl.config.cluster import WILDCARDS
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ConfigError

@@ -10,7 +10,7 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from impl.config.rules import Target
+from impl.config.apis import TargetSettings
 from impl.environment import RealDisk
 from impl.errors import TargetUnavailable
 from impl.services.jobs.delivery import Body, Reply
@@ -34,7 +34,7 @@ class RealDeliveryClient:
     def __init__(self) -> None:
         self._appending = asyncio.Lock()
 
-    async def notify(self, target: Target, message: bytes) -> None:
+    async def notify(self, target: TargetSettings, message: bytes) -> None:
         """See `DeliveryClient`."""
         if target.kind == "file" and target.path is not None:
             async with self._appending:
@@ -45,7 +45,9 @@ class RealDeliveryClient:
         if not 200 <= reply.status < 300:
             raise TargetUnavailable(f"the webhook {target.name} answers {reply.status}")
 
-    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
         """See `DeliveryClient`. The body is read twice, so that the signature covers it and the store checks it."""
         digest = hashlib.sha256()
         async with aclosing(body.pieces()) as pieces:
@@ -60,7 +62,9 @@ class RealDeliveryClient:
 
         return AsyncHTTPClient(force_instance=True, max_clients=REQUESTS_MAX, max_body_size=REPLY_BYTES_MAX)
 
-    async def _send(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+    async def _send(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
         from tornado.httpclient import HTTPClientError
 
         async def produce(write: Callable[[bytes], Awaitable[None]]) -> None:
@@ -87,7 +91,7 @@ class RealDeliveryClient:
         return Reply(response.code, {name.lower(): value for name, value in response.headers.items()}, response.body)
 
 
-def _signed(target: Target, method: str, url: str, headers: Mapping[str, str], sha256: str) -> dict[str, str]:
+def _signed(target: TargetSettings, method: str, url: str, headers: Mapping[str, str], sha256: str) -> dict[str, str]:
     """The headers with a signature. Their values have a character for each byte, while botocore signs UTF-8."""
     from botocore.auth import S3SigV4Auth
     from botocore.awsrequest import AWSRequest

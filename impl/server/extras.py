@@ -10,7 +10,7 @@ from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.http.edge import Edge
 from impl.api.http.routes import Route
 from impl.api.s3.api import PATTERN
-from impl.config.extras import importing
+from impl.config.file import importing
 from impl.config.settings import Settings
 from impl.environment import RealClock
 from impl.s3_errors import S3Error

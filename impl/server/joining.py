@@ -12,7 +12,8 @@ import msgspec
 
 from impl.cluster.secret import Secret
 from impl.config.file import settings_of
-from impl.config.settings import Address, Settings
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.environment import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode

@@ -1,7 +1,6 @@
 """Opens the HTTP ports of a running node, with the routes of all its APIs."""
 
 from impl.api.http.edge import Edge, refusal_in_json
-from impl.api.http.limits import HttpLimits
 from impl.api.http.listener import Listener, listen
 from impl.api.http.proxies import TrustedProxies
 from impl.api.http.routes import HotRoutes, none_hot
@@ -12,7 +11,8 @@ from impl.api.internal.replica import InternalApi
 from impl.api.monitoring.metrics import HttpMetrics
 from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
-from impl.config.settings import NodeSettings
+from impl.config.cluster import NodeSettings
+from impl.config.limits import HttpLimits
 from impl.config.tls import Certificate
 from impl.environment import RealClock, RealRandom
 from impl.node.startup.running import Running

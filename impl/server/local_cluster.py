@@ -12,7 +12,9 @@ from typing import Any, Final
 import msgspec
 import urllib3
 
-from impl.config.settings import Address, Replication, Settings
+from impl.config.cluster import Replication
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.environment import RealClock
 from impl.host.progress import progress
 from impl.server.program import complain

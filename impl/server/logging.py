@@ -15,7 +15,7 @@ import msgspec
 import structlog
 from structlog.typing import EventDict, ExcInfo, Processor
 
-from impl.config.settings import LoggingSettings
+from impl.config.monitoring import LoggingSettings
 from impl.host.printable import printable, printable_json
 
 FORMATS: Final = ("human", "json")

@@ -19,10 +19,12 @@ import structlog
 
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
-from impl.access.settings import anonymous_access
 from impl.api.http.listener import Listener
 from impl.background import BackgroundTask, every
-from impl.config.settings import Limits, NodeSettings, Settings
+from impl.config.apis import anonymous_access
+from impl.config.cluster import NodeSettings
+from impl.config.limits import Limits
+from impl.config.settings import Settings
 from impl.config.tls import Certificate
 from impl.environment import Clock, RealClock
 from impl.errors import AmberioError, ConfigError, InternalError

@@ -18,7 +18,8 @@ from impl.api.monitoring.health import LIVE, READY
 from impl.api.monitoring.metrics import METRICS
 from impl.api.native.api import HEALTH
 from impl.cluster.handshake import TARGET
-from impl.config.settings import NodeSettings, Settings
+from impl.config.cluster import NodeSettings
+from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.environment import RealClock, RealNetwork
 from impl.request_scope import DocumentBudget

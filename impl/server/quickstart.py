@@ -22,7 +22,8 @@ from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
 from impl.api.console.api import PREFIX as CONSOLE
 from impl.config.file import load
-from impl.config.settings import Address, Settings
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.errors import ConfigError
 from impl.server.program import PROGRAM
 

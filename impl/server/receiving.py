@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from impl.access.settings import HEALTH
 from impl.api.http.edge import Edge
 from impl.api.http.listener import listen
 from impl.api.http.tornado_seam import TornadoSeam
@@ -13,7 +12,9 @@ from impl.api.internal.uninitialised import nothing_but
 from impl.api.monitoring.health import HealthApi
 from impl.api.monitoring.metrics import HttpMetrics
 from impl.cluster.secret import Secret
-from impl.config.settings import NodeSettings, Settings
+from impl.config.cluster import NodeSettings
+from impl.config.monitoring import HEALTH
+from impl.config.settings import Settings
 from impl.environment import RealClock, RealRandom
 from impl.node.startup.bootstrap import Uninitialised
 from impl.server.peer_listener import edge_for_nodes, listen_for_nodes

@@ -12,9 +12,9 @@ from typing import Final
 import msgspec
 
 from impl.cluster.registry.embedded import Cluster, recorded
+from impl.config.cluster import NodeSettings
 from impl.config.file import Tree
 from impl.config.secret_values import without_secrets
-from impl.config.settings import NodeSettings
 from impl.errors import ConfigError
 from impl.protocol.membership import Member, Membership
 

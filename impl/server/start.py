@@ -9,12 +9,14 @@ from pathlib import Path
 import msgspec
 
 from impl.access.keys_file import read as read_keys
+from impl.bodies.codec import check_codes
 from impl.cluster.registry.agreement import Agreed, agree, registry_of
 from impl.cluster.registry.embedded import Wanted
 from impl.cluster.registry.file import EveryDisk
+from impl.config.cluster import NodeSettings
 from impl.config.file import Tree, examine, load, read_tree
-from impl.config.section import Faults
-from impl.config.settings import NodeSettings, Settings
+from impl.config.settings import Settings
+from impl.config.source import Errors
 from impl.config.tls import PeerTlsSettings, peer_context, server_context
 from impl.errors import ConfigError
 from impl.protocol.placement import Site
@@ -46,22 +48,23 @@ def from_file(config: Path, node_id: str | None) -> Start:
 def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:
     """The settings of the cluster and of one node; without an id, of its only node.
 
-    Raises ConfigError with all faults, both in the configuration and in the files that it names.
+    Raises ConfigError with all errors, both in the configuration and in the files that it names.
     """
-    settings, faults = examine(tree, os.environ, file.name, file)
-    faults.gather(lambda: settings.node(node_id))
-    _check_files(settings, faults)
+    settings, errors = examine(tree, os.environ, file.name, file)
+    errors.gather(lambda: settings.node(node_id))
+    _check_files(settings, errors)
     return settings, settings.node(node_id)
 
 
-def _check_files(settings: Settings, faults: Faults) -> None:
-    """Check the files that the settings name, and raise ConfigError with all faults so far."""
-    faults.gather(lambda: read_keys(settings.s3.credentials_file))
+def _check_files(settings: Settings, errors: Errors) -> None:
+    """Check the files and libraries that the settings name, and raise ConfigError with all errors so far."""
+    errors.gather(lambda: read_keys(settings.s3.credentials_file))
+    errors.gather(lambda: check_codes(settings.bodies))
     if settings.tls is not None and settings.tls.certificate_file.name and settings.tls.key_file.name:
-        faults.gather(lambda: tls_context(settings))
+        errors.gather(lambda: tls_context(settings))
     if (peer_tls := settings.peer_tls) is not None and all(file.name for file in msgspec.structs.astuple(peer_tls)):
-        faults.gather(lambda: peer_context(peer_tls, is_server=True))
-    faults.raise_any()
+        errors.gather(lambda: peer_context(peer_tls, is_server=True))
+    errors.raise_any()
 
 
 def from_cluster(
@@ -80,7 +83,7 @@ def from_cluster(
     tls = peer_context(peer_tls, is_server=False) if peer_tls else None
     joined = joining.join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
     settings = joined.settings
-    _check_files(settings, Faults(joined.source))
+    _check_files(settings, Errors(joined.source))
     me = settings.node(node_id)
     seed = joining.SeedRegistry(url, joined.shared.record)
     agreed = agree(EveryDisk([disk.path for disk in me.disks]), seed, _wanted(settings))

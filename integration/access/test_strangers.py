@@ -15,7 +15,6 @@ import pytest
 
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
-from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.admin.api import SECTIONS, admin_routes
 from impl.api.admin.relay import Relay
 from impl.api.internal.authentication import NodesOnly
@@ -26,7 +25,8 @@ from impl.api.native.guard import Guard
 from impl.api.s3.api import PATTERN, S3Api
 from impl.api.s3.operations import ROWS
 from impl.cluster.secret import Secret
-from impl.config.settings import S3Settings
+from impl.config.apis import NativeSettings, S3Settings
+from impl.config.monitoring import MonitoringSettings
 from impl.environment import RealClock, RealRandom
 from impl.server.services import ClientApis, all_routes
 from integration.project.test_documents import ROOT

@@ -18,8 +18,8 @@ from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.archive.s3 import S3Bucket, open_s3
-from impl.archive.settings import S3Settings
 from impl.archive.tree import About, Tree
+from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ArchiveUnavailable
 from integration.support.moto_server import Moto
@@ -124,7 +124,7 @@ def in_own_server(nodes: S3Nodes) -> Iterator[Opened]:
     """A bucket of another Amberio cluster, which takes every key that S3 allows."""
     name = f"bucket-{next(_buckets)}"
     nodes.client().create_bucket(Bucket=name)
-    settings = S3Settings(
+    settings = S3ArchiveSettings(
         name,
         endpoint_url=f"http://127.0.0.1:{nodes.ports['n1']}",
         access_key_id="AKIAALICE",
@@ -151,8 +151,8 @@ def bucket_of(archive: RemoteArchive) -> str:
     return bucket._name
 
 
-def s3_settings(moto: Moto, bucket: str) -> S3Settings:
-    return S3Settings(bucket, endpoint_url=moto.url, access_key_id="key", secret_access_key="secret", read_s=30)
+def s3_settings(moto: Moto, bucket: str) -> S3ArchiveSettings:
+    return S3ArchiveSettings(bucket, endpoint_url=moto.url, access_key_id="key", secret_access_key="secret", read_s=30)
 
 
 KINDS = ("directory", "forgetful directory", "simulated", "troubled", "s3")

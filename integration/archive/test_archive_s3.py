@@ -10,6 +10,7 @@ from threading import Event
 from typing import Any
 
 import botocore.httpsession
+import msgspec
 import pytest
 
 from impl import metrics
@@ -17,7 +18,7 @@ from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.archive.s3 import open_s3
-from impl.archive.settings import S3Settings
+from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealRandom
 from impl.errors import (
     ArchiveCorrupted,
@@ -310,9 +311,9 @@ def test_the_circuit_opens_while_nobody_answers_and_closes_when_somebody_does(mo
         limits = replace(LIMITS, failures_max=3, pause_s=10, pause_max_s=20)
         settings = s3_settings(moto, "circuit")
         moto.client.create_bucket(Bucket="circuit")
-        archive = await open_s3(replace(settings, connect_s=1), clock, RealRandom(), limits)
+        archive = await open_s3(msgspec.structs.replace(settings, connect_s=1), clock, RealRandom(), limits)
         gone = await open_s3(
-            S3Settings("b", endpoint_url=f"http://127.0.0.1:{port}", access_key_id="a", secret_access_key="b"),
+            S3ArchiveSettings("b", endpoint_url=f"http://127.0.0.1:{port}", access_key_id="a", secret_access_key="b"),
             clock,
             RealRandom(),
             limits,

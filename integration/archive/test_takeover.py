@@ -11,9 +11,9 @@ from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.wire.metadata import of_acl, with_tags
 from impl.api.s3.wire.shapes import Tag
 from impl.archive import labels
-from impl.archive.interface import KEY_BYTES_MAX, Archive
+from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings
 from impl.model import Attributes, Head
 from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
 from impl.node.cache.tier import Tier

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from impl.api.block.iscsi.target import PREFIX
-from impl.config.volumes import PROTOCOLS
+from impl.config.apis import PROTOCOLS
 from integration.support.amberio_command import Ended, amberio
 from integration.support.closed_nodes import ClosedNodes
 from tracegen.backends.spawning import free_ports

@@ -9,10 +9,9 @@ from typing import cast
 
 import pytest
 
-from ci.reference.configuration import fields
+from ci.reference.configuration import keys as documented_keys
 from impl.cluster.peers import Peers
 from impl.cluster.wire import DiskGeneration
-from impl.config.agreed import AGREED
 from impl.environment import RealDisk
 from impl.errors import PeerError
 from impl.node.startup.settings_record import Presenting, SettingsRecord
@@ -21,11 +20,6 @@ from integration.support.logged import Logged, contents
 from tracegen.backends.spawning import free_ports
 
 MAY_DIFFER = {
-    "another name, or a field, of an agreed setting": """
-        archive.rules[]: prefix mode
-        archive.s3: key_prefix
-        : log_address log_backend log_buckets log_url
-    """,
     "compared by the cluster's record or its id, or by the handshake's proof": """
         initial_cluster.nodes[]: node_id rack added
         initial_cluster.nodes[].disks[]: weight
@@ -51,8 +45,8 @@ MAY_DIFFER = {
         s3.rules.targets[]: allow_http
     """,
     "the node's own route to a service, and its credentials there": """
-        archive.s3: endpoint allow_http region
-        archive.s3.credentials: access_key_id secret_access_key
+        archive.s3: endpoint allow_http region addressing connect_s read_s
+        archive.s3.credentials: access_key_id secret_access_key session_token
         registry: backend timeout_s
         registry.redis: url username password ca_file
         registry.etcd: endpoints username password ca_file
@@ -117,7 +111,8 @@ MAY_DIFFER = {
 def test_every_setting_is_either_agreed_or_has_a_reason_to_differ() -> None:
     lines = (line.strip().partition(": ") for text in MAY_DIFFER.values() for line in text.splitlines())
     local = {f"{section}.{key}".lstrip(".") for section, _, keys in lines for key in keys.split()}
-    assert fields().keys() - AGREED.keys() == local, "add a new setting to AGREED or to MAY_DIFFER"
+    others = {key.name for key in documented_keys() if not key.is_agreed}
+    assert others == local, "declare a new setting Agreed, or add it to MAY_DIFFER"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.cluster.registry.settings import RedisSettings
+from impl.config.cluster import RedisSettings
 from integration.support.cluster import SECRET, Nodes, running
 from integration.support.registries import redis_server
 from tracegen.backends.spawning import free_ports

@@ -14,7 +14,7 @@ from impl.cluster.registry.agreement import Agreed, agree, registry_of
 from impl.cluster.registry.embedded import Wanted
 from impl.cluster.registry.file import NAME, DirectoryFile
 from impl.cluster.registry.interface import Registry
-from impl.cluster.registry.settings import EtcdSettings, RedisSettings, RegistrySettings
+from impl.config.cluster import EtcdSettings, RedisSettings, RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 from impl.protocol.placement import Site
 from integration.s3.test_tls import certificate

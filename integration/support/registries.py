@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from impl.cluster.registry.settings import EtcdSettings, RedisSettings
+from impl.config.cluster import EtcdSettings, RedisSettings
 from integration.support.packages import need
 from tracegen.backends.spawning import free_ports
 

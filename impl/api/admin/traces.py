@@ -10,7 +10,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
-from impl.config.settings import TraceSettings
+from impl.config.monitoring import TraceSettings
 from impl.environment import Clock
 from impl.errors import InvalidArgument, NeverWritten, PeerError
 from impl.services.admin.snapshot import Sizes, TraceName, read_piece

@@ -13,7 +13,7 @@ from awscrt import checksums
 from impl.api.http.admission import Admission, network_of
 from impl.budget import Loan
 from impl.client import Client
-from impl.config.settings import Address
+from impl.config.schema import Address
 from impl.errors import AmberioError, ConfigError, Overloaded
 from impl.request_scope import DocumentBudget
 

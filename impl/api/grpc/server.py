@@ -21,7 +21,7 @@ from impl.api.http.in_progress import InProgress
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_responses import answer
 from impl.client import CLIENT, is_account
-from impl.config.settings import GrpcSettings
+from impl.config.apis import GrpcSettings
 from impl.errors import AmberioError
 from impl.request_scope import SCOPE, DocumentBudget
 

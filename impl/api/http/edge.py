@@ -11,8 +11,8 @@ from impl.api.http.admission import Admission, Client
 from impl.api.http.body import Unread
 from impl.api.http.exchange import Operation, Request, Response, error_response
 from impl.api.http.in_progress import InProgress
-from impl.api.http.limits import HttpLimits
 from impl.api.http.proxies import TrustedProxies
+from impl.config.limits import HttpLimits
 from impl.errors import AmberioError
 from impl.request_scope import DocumentBudget
 

@@ -15,9 +15,9 @@ from impl.access.iam.account import Account
 from impl.access.iam.errors import ExpiredTokenException, IDPCommunicationError, InvalidIdentityToken
 from impl.access.iam.records import Provider
 from impl.access.policy_conditions import Context
-from impl.access.settings import is_secure
 from impl.api.iam.call import provider_name
 from impl.api.iam.session_attributes import SessionAttributes
+from impl.config.apis import is_secure
 from impl.environment import Clock
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")

@@ -12,9 +12,9 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.access.settings import HEALTH
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
+from impl.config.monitoring import HEALTH
 from impl.environment import Clock
 from impl.node.interface import Node
 

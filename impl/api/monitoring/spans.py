@@ -18,10 +18,9 @@ from opentelemetry.trace import Span, SpanKind, StatusCode, format_span_id, form
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 from structlog.contextvars import bound_contextvars
 
-from impl.access.settings import HEALTH, METRICS
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
-from impl.config.settings import OpenTelemetrySettings
+from impl.config.monitoring import HEALTH, METRICS, OpenTelemetrySettings
 from impl.protocol import events
 from impl.trace import ON_EVENT
 

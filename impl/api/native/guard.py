@@ -16,7 +16,6 @@ import msgspec
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.access.authorizer import Authorizer, check_owner, require
 from impl.access.policy_conditions import RequestProperties
-from impl.access.settings import HEALTH, METRICS, MonitoringSettings, NativeSettings
 from impl.api.http import arguments
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Handler, Operation, Request, Response, Right, RightOf
@@ -24,6 +23,8 @@ from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.native.input_policy import OWNER_EXPECTED
 from impl.api.native.rights import BLOBS
+from impl.config.apis import NativeSettings
+from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
 from impl.environment import Clock
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
 from impl.model import NULL_VERSION

@@ -34,7 +34,7 @@ from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_responses import answer, error_xml
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
-from impl.config.settings import S3Settings
+from impl.config.apis import S3Settings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.node.interface import ObjectNode

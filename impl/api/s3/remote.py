@@ -15,7 +15,7 @@ from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.wire import lock_headers, metadata, sse, xml, xml_structs
 from impl.api.s3.wire.text import xml_text
-from impl.config.rules import Target
+from impl.config.apis import TargetSettings
 from impl.errors import AmberioError, TargetUnavailable
 from impl.model import Head, stays_in_bucket
 from impl.protocol.retention import Lock
@@ -44,7 +44,7 @@ class S3Remote:
     """A `RemoteObject` in an S3 store. Raises Refused if its URL could mean anything else: the operator signs it."""
 
     def __init__(
-        self, client: DeliveryClient, target: Target, destination: Destination, key: str, stamp: Stamp
+        self, client: DeliveryClient, target: TargetSettings, destination: Destination, key: str, stamp: Stamp
     ) -> None:
         if destination.name in OTHER_APIS or not stays_in_bucket(key):
             raise Refused(f"the key {key!r} in the bucket {destination.name} may not be an object for the destination")

@@ -7,7 +7,6 @@ import msgspec
 
 from impl.access.auth import Verifier
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
-from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.http.routes import HotRoutes
@@ -15,7 +14,8 @@ from impl.api.native.api import NativeApi
 from impl.api.native.guard import Guard
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
-from impl.config.settings import S3Settings
+from impl.config.apis import NativeSettings, S3Settings
+from impl.config.monitoring import MonitoringSettings
 from impl.environment import RealClock
 
 ACCOUNTS = ("alice", "bob", "carol")

@@ -12,13 +12,13 @@ import pytest
 from impl.api.http.connection import Connection
 from impl.api.http.edge import Edge, Upgrade
 from impl.api.http.exchange import Operation
-from impl.api.http.limits import HttpLimits
 from impl.api.http.listener import Listener, listen
 from impl.api.http.routes import HotRoutes, Route, none_hot
 from impl.api.http.tornado_seam import TornadoSeam
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native.api import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
+from impl.config.limits import HttpLimits
 from impl.environment import RealClock
 from impl.request_scope import DocumentBudget
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time

@@ -13,9 +13,9 @@ import uvloop
 from structlog.testing import CapturingLogger
 
 from impl.api.http import accepting
-from impl.api.http.limits import HttpLimits
 from impl.api.native.api import HEALTH
 from impl.api.tests.rig import Client, Rig, request_bytes, serving
+from impl.config.limits import HttpLimits
 from impl.tests.waiting import until
 
 CROWD = 200

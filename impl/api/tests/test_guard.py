@@ -3,7 +3,7 @@
 import asyncio
 import json
 from itertools import pairwise
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 import pytest
@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
-from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.monitoring.metrics import metrics_route
@@ -23,7 +22,8 @@ from impl.api.native.rights import BLOBS
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
-from impl.config.settings import S3Settings
+from impl.config.apis import NativeSettings, S3Settings
+from impl.config.monitoring import MonitoringSettings
 from impl.environment import RealClock
 from impl.services.rules import bucket as registers
 
@@ -150,7 +150,7 @@ def test_a_write_id_belongs_to_the_account_that_sends_it() -> None:
 
 @pytest.mark.parametrize("opened", [(), ("healthz",), ("healthz", "metrics")])
 def test_access_to_monitoring_depends_on_its_own_setting_and_not_on_that_of_the_native_api(
-    opened: tuple[str, ...],
+    opened: tuple[Literal["healthz", "metrics"], ...],
 ) -> None:
     node, verifier = NodeDouble(), Verifier(KeyRing(KEYS), None)
     buckets = S3Api(node, S3Settings(), verifier, RealClock()).bucket_guard

@@ -7,10 +7,10 @@ import pytest
 
 from impl.api.http.body import HIGH_BYTES
 from impl.api.http.exchange import Operation, Request, Response
-from impl.api.http.limits import HttpLimits
 from impl.api.native.api import HEALTH
 from impl.api.native.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
+from impl.config.limits import HttpLimits
 from impl.errors import DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import run_in_idle_time, until

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from impl.api.http.connection import Connection
 from impl.api.http.exchange import Operation, Request, Response
-from impl.api.http.limits import HttpLimits
 from impl.api.tests.rig import Rig, both_ways, serving
+from impl.config.limits import HttpLimits
 from impl.tests.waiting import until
 
 CHUNKED: Final = (

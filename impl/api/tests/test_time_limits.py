@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from impl.api.http.body import HIGH_BYTES
-from impl.api.http.limits import HttpLimits
 from impl.api.native.api import HEALTH
 from impl.api.native.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, refusal, request_bytes, run
+from impl.config.limits import HttpLimits
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import WAIT_S, until
 

@@ -5,8 +5,8 @@ from pathlib import PurePosixPath
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.archive.interface import KEY_BYTES_MAX
 from impl.archive.names import children, is_left, place
+from impl.config.tiers import KEY_BYTES_MAX
 
 keys = st.one_of(
     st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=40),

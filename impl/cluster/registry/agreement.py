@@ -8,7 +8,7 @@ import msgspec
 
 from impl.cluster.registry.embedded import Cluster, ClusterFile, Wanted, open_cluster, record_of, understood
 from impl.cluster.registry.interface import Registry
-from impl.cluster.registry.settings import RegistrySettings
+from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 
 

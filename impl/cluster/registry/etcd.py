@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import msgspec
 import urllib3
 
-from impl.cluster.registry.settings import RegistrySettings
+from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 
 UNAUTHENTICATED: Final = 16

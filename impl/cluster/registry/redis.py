@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 
 import redis
 
-from impl.cluster.registry.settings import RegistrySettings
+from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 
 PORT: Final = 6379

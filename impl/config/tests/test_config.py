@@ -1,4 +1,4 @@
-"""The configuration: every fault is named at once, with its key, the value seen and what would be right."""
+"""The configuration: every error is named at once, with its key, the value seen and what would be right."""
 
 import os
 import socket
@@ -6,18 +6,21 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 import pytest
 import yaml
 
+from impl.bodies.backends import BACKENDS
 from impl.cluster.registry.embedded import Wanted, open_cluster
 from impl.cluster.registry.file import DirectoryFile
-from impl.cluster.registry.settings import RegistrySettings
 from impl.config import storage
+from impl.config.apis import S3Settings
+from impl.config.cluster import RegistrySettings
 from impl.config.file import load
-from impl.config.settings import Limits, S3Settings, Settings
+from impl.config.limits import Limits
+from impl.config.settings import Settings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site
 from impl.storage import engines
@@ -43,7 +46,7 @@ def read(directory: Path, content: object, environment: Mapping[str, str] | None
     return load(file, {"AMBERIO_SECRET": SECRET} if environment is None else environment)
 
 
-def faults(directory: Path, content: object, environment: Mapping[str, str] | None = None, mode: int = 0o600) -> str:
+def errors_in(directory: Path, content: object, environment: Mapping[str, str] | None = None, mode: int = 0o600) -> str:
     with pytest.raises(ConfigError) as raised:
         read(directory, content, environment, mode)
     return str(raised.value)
@@ -135,19 +138,19 @@ def test_the_native_api_and_monitoring_are_opened_each_by_its_own_section(tmp_pa
     assert read(tmp_path, tree(1, monitoring={"anonymous": []})).monitoring.anonymous == ()
 
 
-def test_every_fault_of_the_s3_section_is_named_at_once(tmp_path: Path) -> None:
+def test_every_error_of_the_s3_section_is_named_at_once(tmp_path: Path) -> None:
     wrong = {"region": "Here!", "domains": ["S3.test:80"], "simple_keys": True, "anonymus": True, "enabled": "yes"}
-    lines = faults(tmp_path, tree(1, s3=wrong)).splitlines()
+    lines = errors_in(tmp_path, tree(1, s3=wrong)).splitlines()
     named = [line.removeprefix("config.yaml: s3.").split(" is ")[0] for line in lines]
     assert sorted(named) == ["anonymus", "domains", "enabled", "region", "simple_keys"]
 
 
-def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
+def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
     content = replicated(3, min_write_replicas=4, factr=3)
     content["initial_cluster"]["nodes"][1]["bind_addr"] = "somewhere"
     content["initial_cluster"]["nodes"][2]["disks"] = []
     content |= {"limts": {}, "limits": {"requests_max": 0, "idle_s": -1}, "trace": {"enabled": "yes"}}
-    lines = faults(tmp_path, content, environment={}).split("\n")
+    lines = errors_in(tmp_path, content, environment={}).split("\n")
     wanted = [
         "auth.cluster_secret is ${AMBERIO_SECRET}: this environment variable is not set; export it, or write the value",
         "initial_cluster.nodes[1].bind_addr is somewhere: use host:port, such as 127.0.0.1:8080",
@@ -165,12 +168,12 @@ def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "fault"),
+    ("content", "error"),
     [
         ("[1, 2]", "must be a mapping of sections"),
         ("a: [", "not valid YAML"),
         ("", "must be a mapping of sections"),
-        (tree(1, initial_cluster=None), "initial_cluster is missing: give this section"),
+        (tree(1, initial_cluster=None), "initial_cluster.nodes is missing: give a list"),
         (tree(1, initial_cluster={"nodes": []}), "initial_cluster.nodes is empty: give a list"),
         (tree(1, initial_cluster={"nodes": "n1"}), "initial_cluster.nodes is 'n1': use a list"),
         (tree(1, initial_cluster={"nodes": ["n1"]}), "initial_cluster.nodes[0] is 'n1': use a mapping"),
@@ -187,7 +190,7 @@ def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]), "nodes[0].disks is a list of 33: at most 32 disks"),
         (with_nodes(disks=[{"path": "/a", "weight": 0}]), "disks[0].weight is 0: use a number above 0"),
         (with_nodes(disks=[{"path": "/a", "weight": float("inf")}]), "disks[0].weight is inf: use a number above 0"),
-        (with_nodes(disks=[{"weight": 1}]), "disks[0].path is missing: give a text"),
+        (with_nodes(disks=[{"weight": 1}]), "disks[0].path is missing: give a path"),
         (replicated(3, factor=4), "replication.factor is 4: the cluster has 3 nodes; use 3 or less"),
         (replicated(1, factor=2), "replication.factor is 2: the cluster has 1 node; use 1 or less"),
         (replicated(5, factor=3, min_write_replicas=4), "min_write_replicas is 4 but factor is 3; use 2"),
@@ -200,7 +203,7 @@ def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (replicated(3, total_slots=0), "replication.total_slots is 0: use a whole number from 1 to 65536"),
         (tree(1, archive={"mode": "write_back"}), "archive.archive_type is none: a mode needs an archive; use s3 or"),
         (tree(1, archive={"archive_type": "s3"}), "archive.s3.bucket is missing: give a text"),
-        (tree(1, archive={"archive_type": "directory"}), "archive.directory.path is missing: give a text"),
+        (tree(1, archive={"archive_type": "directory"}), "archive.directory.path is missing: give a path"),
         (bucket(endpoint="http://127.0.0.1:1"), "endpoint is http://127.0.0.1:1: this sends data in the clear; use"),
         (bucket(endpoint="s3.example.org"), "archive.s3.endpoint is s3.example.org: use a URL"),
         (bucket(credentials={"access_key_id": "a"}), "archive.s3.credentials.secret_access_key is missing: give both"),
@@ -229,16 +232,16 @@ def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (tree(1, routes={"n1": "nowhere"}), "routes.n1 is nowhere: use host:port"),
     ],
 )
-def test_an_error_states_the_key_its_value_and_what_would_be_right(tmp_path: Path, content: object, fault: str) -> None:
-    errors = faults(tmp_path, content, {"AMBERIO_SECRET": SECRET, "S": "short"})
-    assert fault in errors and all("config.yaml: " in line for line in errors.split("\n"))
+def test_an_error_states_the_key_its_value_and_what_would_be_right(tmp_path: Path, content: object, error: str) -> None:
+    errors = errors_in(tmp_path, content, {"AMBERIO_SECRET": SECRET, "S": "short"})
+    assert error in errors and all("config.yaml: " in line for line in errors.split("\n"))
 
 
 def test_two_nodes_may_not_share_an_id_an_address_or_a_disk(tmp_path: Path) -> None:
     content = tree(2)
     first, second = content["initial_cluster"]["nodes"]
     second.update(node_id=first["node_id"], bind_addr=first["bind_addr"], disks=first["disks"])
-    lines = faults(tmp_path, content).split("\n")
+    lines = errors_in(tmp_path, content).split("\n")
     assert [line.split(" is ")[0] for line in lines] == [
         f"config.yaml: initial_cluster.nodes[1].{key}" for key in ("node_id", "advertise_addr", "disks")
     ]
@@ -282,11 +285,10 @@ def test_relative_paths_begin_at_the_configuration_wherever_the_server_is_starte
 def test_a_disk_that_is_only_below_the_working_directory_is_not_passed_over_for_an_empty_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Older versions looked there."""
     (tmp_path / "elsewhere/data/n1").mkdir(parents=True)
     (tmp_path / "data").mkdir()
     monkeypatch.chdir(tmp_path / "elsewhere")
-    errors = faults(tmp_path, with_nodes(disks=[{"path": "data"}]))
+    errors = errors_in(tmp_path, with_nodes(disks=[{"path": "data"}]))
     assert f"is data: this is {tmp_path}/data," in errors and f" {tmp_path}/elsewhere/data," in errors
     (tmp_path / "data/n1").mkdir()
     assert read(tmp_path, with_nodes(disks=[{"path": "data"}])).nodes[0].disks[0].path == tmp_path / "data"
@@ -294,16 +296,22 @@ def test_a_disk_that_is_only_below_the_working_directory_is_not_passed_over_for_
 
 @pytest.mark.parametrize("mode", [0o644, 0o640, 0o604])
 def test_a_file_with_a_secret_that_others_can_read_is_refused(tmp_path: Path, mode: int) -> None:
-    errors = faults(tmp_path, tree(1, auth={"cluster_secret": SECRET}), mode=mode)
+    errors = errors_in(tmp_path, tree(1, auth={"cluster_secret": SECRET}), mode=mode)
     assert f"others can read this file (mode {mode:04o}); chmod 600 it" in errors and SECRET not in errors
     assert read(tmp_path, tree(1, auth={"cluster_secret": SECRET})).auth.cluster_secret == SECRET
 
 
 def test_every_secret_that_others_can_read_is_named_and_not_shown(tmp_path: Path) -> None:
     content = redis(username="u", password="hush-hush")
-    errors = faults(tmp_path, content, mode=0o644)
+    errors = errors_in(tmp_path, content, mode=0o644)
     assert "registry.redis.password is (hidden): others can read this file" in errors and "hush" not in errors
     assert read(tmp_path, redis(username="u", password="${AMBERIO_SECRET}"), mode=0o644).registry.redis.password
+
+
+def test_the_repr_of_settings_omits_secrets(tmp_path: Path) -> None:
+    target = {"name": "hook", "accounts": ["*"], "url": f"https://host/{SECRET}", "token": SECRET}
+    shown = repr(read(tmp_path, redis(password=SECRET) | {"s3": {"rules": {"targets": [target]}}}))
+    assert "hook" in shown and SECRET not in shown
 
 
 def test_a_file_that_names_a_variable_may_be_read_by_all(tmp_path: Path) -> None:
@@ -434,6 +442,7 @@ def test_all_errors_are_reported_at_once_including_those_in_referenced_files(tmp
             "certificate_file": str(tmp_path / "node.pem"), "key_file": str(keys), "ca_file": str(tmp_path / "ca.pem"),
         },
         "loging": {},
+        "bodies": {"lrc": {}, "backend": "isa_l_cauchy"},
     }  # fmt: skip
     assert_refused(
         server(tmp_path, content, node="n5"),
@@ -441,6 +450,7 @@ def test_all_errors_are_reported_at_once_including_those_in_referenced_files(tmp
         "there is no node 'n5'",
         "keys.yaml: others can read this file of secrets (mode 0644); chmod 600 it",
         "keys.yaml: keys[0].secret is (hidden): use 8 to 256",
+        "the backend isa_l_cauchy cannot decode it",
         "no.pem: cannot be read",
         "no.key: cannot be read",
         "ca.pem: cannot be read",
@@ -482,12 +492,13 @@ def test_more_requests_have_more_memory_for_their_bodies_and_never_so_little_tha
     tmp_path: Path,
 ) -> None:
     assert read(tmp_path, tree(1, limits={"requests_max": 4096})).limits.uploads_bytes_max == 512 * 1024 * 1024
-    errors = faults(tmp_path, tree(1, limits={"uploads_bytes_max": 1000}))
+    errors = errors_in(tmp_path, tree(1, limits={"uploads_bytes_max": 1000}))
     assert errors.startswith("config.yaml: limits.uploads_bytes_max is 1000: slow clients could use it up")
 
 
-def test_the_engines_that_can_be_configured_are_those_that_there_are() -> None:
-    assert tuple(engines.ENGINES) == storage.ENGINES
+def test_every_engine_and_coding_library_can_be_configured() -> None:
+    assert tuple(engines.ENGINES) == get_args(storage.EngineName)
+    assert tuple(BACKENDS) == get_args(storage.CodingLibrary)
 
 
 @pytest.mark.parametrize(
@@ -504,7 +515,7 @@ def test_engine_and_root_of_the_storage_have_a_section_and_flat_keys(tmp_path: P
 def test_storage_keys_that_contradict_each_other_are_refused(tmp_path: Path) -> None:
     whole = with_nodes(disks=[{"path": "/a"}, {"path": "/b"}])
     whole |= {"storage": {"engine": "memory", "path": "/c"}, "storage_backend": "files", "storage_root": "/d"}
-    said = faults(tmp_path, whole)
-    assert "storage_backend is files but storage.engine is memory" in said
-    assert "storage_root is /d but storage.path is /c" in said
-    assert "storage.engine is memory but n1 has several disks" in said
+    message = errors_in(tmp_path, whole)
+    assert "storage_backend is files but storage.engine is memory" in message
+    assert "storage_root is /d but storage.path is /c" in message
+    assert "storage.engine is memory but n1 has several disks" in message

@@ -14,7 +14,7 @@ LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}']
 
 @pytest.mark.parametrize("load", [credentials.load, config.read_tree])
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "error"),
     [
         (LAUGHS, "the aliases up to line 5 stand for over 10000 values"),
         ("keys: &keys [*keys]", "line 1 has an alias to what it is in itself"),
@@ -25,12 +25,12 @@ LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}']
     ids=["laughs", "itself", "deep", "date", "cut short"],
 )
 def test_what_would_never_end_is_refused_with_its_line(
-    tmp_path: Path, load: Callable[[Path], object], text: str, fault: str
+    tmp_path: Path, load: Callable[[Path], object], text: str, error: str
 ) -> None:
     file = tmp_path / "file.yaml"
     file.write_text(text)
     file.chmod(0o600)
-    with pytest.raises(ConfigError, match=fault):
+    with pytest.raises(ConfigError, match=error):
         load(file)
 
 

@@ -1,10 +1,10 @@
 """Master keys for tests."""
 
+from impl.config.storage import KeySettings
 from impl.keys.cluster_keys import ClusterKeys, Registers
 from impl.keys.master import MasterKeys
-from impl.keys.settings import DEFAULT_KEY, KeySettings
 
 
 def keys_of(node: Registers, *secrets: str) -> ClusterKeys:
     """A node's keys with these versions of the default key, newest first; without any, with a fixed one."""
-    return ClusterKeys(node, MasterKeys([KeySettings(DEFAULT_KEY, secret) for secret in secrets or ("a test key",)]))
+    return ClusterKeys(node, MasterKeys([KeySettings(secret=secret) for secret in secrets or ("a test key",)]))

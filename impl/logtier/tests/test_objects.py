@@ -6,10 +6,10 @@ from typing import Any, cast
 
 import pytest
 
+from impl.config.tiers import LogSettings
 from impl.errors import RequestTimeout
 from impl.logtier import heads
 from impl.logtier.objects import Objects
-from impl.logtier.settings import LogSettings
 from impl.logtier.tier import Scanned, Tier
 from impl.model import head_of
 from impl.storage.log.engine import Row

@@ -14,8 +14,8 @@ import structlog
 
 from impl.archive import encrypted, labels
 from impl.archive.interface import Archived, Listed
-from impl.archive.settings import ScanSettings
 from impl.background import BackgroundTask
+from impl.config.tiers import ScanSettings
 from impl.environment import Clock
 from impl.errors import AmberioError, NotInArchive
 from impl.model import SYSTEM_START, Head, PathError, normalise_path

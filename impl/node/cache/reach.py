@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import ArchiveSettings
 from impl.errors import ArchiveError
 from impl.node.cache.tier import Tier
 from impl.storage.interface import Counters

@@ -15,8 +15,8 @@ import msgspec
 import structlog
 
 from impl.archive import encrypted, labels
-from impl.archive.settings import no_key
 from impl.cluster.peers import Peers
+from impl.config.tiers import no_key
 from impl.environment import Clock
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
 from impl.model import Head, present

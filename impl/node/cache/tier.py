@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from impl.archive.interface import Archive
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import ArchiveSettings
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import encrypted
-from impl.archive.settings import Mode, no_key
 from impl.background import BackgroundTask
+from impl.config.tiers import Mode, no_key
 from impl.errors import (
     AmberioError,
     ArchiveChanged,

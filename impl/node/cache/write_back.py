@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, Protocol
 
 import structlog
 
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import ArchiveSettings
 from impl.environment import Clock
 from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
 from impl.model import NOTHING_AFTER, Unshipped

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from impl.bodies.settings import BodySettings
 from impl.cluster.epochs import Epochs
+from impl.config.storage import BodySettings
 from impl.model import Code
 from impl.protocol.placement import Site, homes
 from impl.protocol.striping import is_durable

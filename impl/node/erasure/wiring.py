@@ -118,7 +118,7 @@ class Striping:
 
     def start(self) -> None:
         """Start the background tasks, if this node has anything to do with stripes."""
-        if self._common.settings.bodies.rules or self._common.shards.is_used:
+        if self._common.settings.bodies.codes or self._common.shards.is_used:
             self._start()
 
     async def close(self) -> None:

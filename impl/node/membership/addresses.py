@@ -5,7 +5,9 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from typing import Final
 
-from impl.config.settings import Address, NodeSettings, Settings
+from impl.config.cluster import NodeSettings
+from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.errors import InvalidArgument, MembershipConflict
 from impl.protocol.membership import Member, Membership
 

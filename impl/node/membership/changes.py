@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
-from impl.config.file import NODE_ID, NODES_MAX
+from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
 from impl.errors import InvalidArgument, MembershipConflict, Overloaded
 from impl.node.membership.addresses import check_address, check_distinct

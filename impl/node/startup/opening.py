@@ -12,11 +12,12 @@ import structlog
 
 from impl.archive.interface import Archive
 from impl.archive.opening import open_archive
-from impl.archive.settings import ArchiveSettings
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.registry.embedded import Cluster
 from impl.config.agreed import agreed_values
-from impl.config.settings import NodeSettings, Settings
+from impl.config.cluster import NodeSettings
+from impl.config.settings import Settings
+from impl.config.tiers import ArchiveSettings
 from impl.environment import Clock, Disk, Network, Random, RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import ConfigError, Damaged
 from impl.model import slot_of

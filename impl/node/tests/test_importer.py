@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Any, Final, cast
 
 from impl.archive.interface import Archive, Archived, Listed, Page
-from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.archive.tests.rig import Clock
+from impl.config.tiers import ArchiveSettings, ScanSettings
 from impl.errors import ArchiveUnavailable, NotInArchive
 from impl.model import NO_BALLOT, Head, ReplicaSet
 from impl.node.cache.importer import PROGRESS_PATH, Importer, Progress, no_bucket

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, cast
 
-from impl.archive.settings import ArchiveSettings
 from impl.cluster.peers import Peers
+from impl.config.tiers import ArchiveSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
 from impl.node.cache.write_back import REPORT_S, WriteBackScheduler

@@ -8,11 +8,11 @@ from typing import Any, cast
 import pytest
 
 from impl.bodies import shard
-from impl.bodies.settings import BodySettings
 from impl.bodies.shard import Shard
 from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
 from impl.cluster.wire import Hello
+from impl.config.storage import BodySettings
 from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.model import Code, PartRef, ReplicaSet

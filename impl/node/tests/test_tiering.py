@@ -7,8 +7,8 @@ from typing import Any, Final, cast
 import pytest
 
 from impl.archive.interface import Archive
-from impl.archive.settings import ArchiveSettings
 from impl.background import BackgroundTask
+from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
 from impl.node.cache import tiering

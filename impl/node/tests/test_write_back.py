@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.archive.settings import ArchiveSettings
+from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
 from impl.node.cache import write_back as archiving

@@ -21,7 +21,7 @@ HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"
 LOGGING = """
 import logging, sys
 from impl.server import logging as logs
-from impl.config.settings import LoggingSettings
+from impl.config.monitoring import LoggingSettings
 log = logs.set_up(LoggingSettings(format=sys.argv[1]), "n1")
 hostile = sys.stdin.read()
 log.warning("request", path=hostile, paths=[hostile], body=hostile.encode())

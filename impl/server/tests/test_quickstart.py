@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.config.settings import Replication
+from impl.config.cluster import Replication
 from impl.errors import ConfigError
 from impl.server.local_cluster import outlook
 from impl.server.quickstart import Wanted, greeting, prepare

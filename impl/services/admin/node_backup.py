@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 from zipfile import BadZipFile, ZipFile
 
-from impl.config.settings import NodeSettings
+from impl.config.cluster import NodeSettings
 from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.engines import ENGINES

@@ -8,11 +8,11 @@ from typing import Final
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 from msgspec.structs import replace
 
+from impl.config.storage import DEFAULT_KEY, KEY_NAME
 from impl.environment import Random, RealRandom
 from impl.errors import KeyUnavailable, NoSuchMasterKey
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED, MasterKeys
-from impl.keys.settings import DEFAULT_KEY, KEY_NAME
 from impl.keys.vault import Vault
 from impl.model import Attributes, Head, Stored
 from impl.node.interface import BodySource, ObjectNode

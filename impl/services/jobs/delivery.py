@@ -7,7 +7,7 @@ from urllib.parse import quote_plus
 
 import msgspec
 
-from impl.config.rules import Target
+from impl.config.apis import TargetSettings
 from impl.model import NULL_VERSION
 from impl.services.outbox.entries import Delivery, Entry
 
@@ -39,10 +39,12 @@ class Reply(NamedTuple):
 class DeliveryClient(Protocol):
     """Both methods take a bounded time. After TargetUnavailable, what was sent may have arrived, or still may."""
 
-    async def notify(self, target: Target, message: bytes) -> None:
+    async def notify(self, target: TargetSettings, message: bytes) -> None:
         """Return once a webhook has accepted one line of JSON, or a file has it durably."""
 
-    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
         """Send a signed request to an S3 store. `url` is the path and the query, percent-encoded."""
 
 

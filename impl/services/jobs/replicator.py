@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 import structlog
 
-from impl.config.rules import Target
+from impl.config.apis import TargetSettings
 from impl.errors import AmberioError
 from impl.model import STATE_START, Attributes, Head, attribute, with_attribute
 from impl.node.interface import ObjectNode
@@ -51,7 +51,7 @@ class RemoteObject(Protocol):
         """Give the version with the id `copy` what the event has changed: tags, retention or legal hold."""
 
 
-RemoteOf = Callable[[Target, Destination, str, Stamp], RemoteObject]
+RemoteOf = Callable[[TargetSettings, Destination, str, Stamp], RemoteObject]
 """The object with a key. Raises Refused if the destination can have none."""
 
 
@@ -65,7 +65,7 @@ class Replicator:
         self._remote_of = remote_of
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
-    async def replicate(self, target: Target, destination: Destination, path: str, entry: Entry) -> bool:
+    async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: Entry) -> bool:
         """False if the destination refuses the change for good. Raises AmberioError if it must be tried again.
 
         A version that was deleted meanwhile is skipped.
@@ -116,7 +116,7 @@ class Replicator:
         return True
 
     async def _repeat(
-        self, target: Target, destination: Destination, stamp: Stamp, path: str, entry: Entry, version: Head
+        self, target: TargetSettings, destination: Destination, stamp: Stamp, path: str, entry: Entry, version: Head
     ) -> None:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
         place, copy = _place(target, destination), attribute(version.attributes, _COPY)
@@ -141,5 +141,5 @@ class Replicator:
         return lock if lock.until_ms > self._node.quorum_time().earliest_ms else Lock(hold=lock.hold)
 
 
-def _place(target: Target, destination: Destination) -> str:
+def _place(target: TargetSettings, destination: Destination) -> str:
     return f"{target.name}/{destination.name} "

@@ -10,7 +10,7 @@ from typing import Any, NotRequired, TypedDict, Unpack, cast
 
 from msgspec.structs import replace
 
-from impl.config.rules import RuleSettings
+from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import NULL_VERSION, Applied, Attributes, Stored, WholeBody, with_attribute
 from impl.node.interface import BodySource, ObjectNode, Written

@@ -9,7 +9,7 @@ from prometheus_client import Metric, registry
 
 from impl import metrics
 from impl.background import BackgroundTask, every
-from impl.config.volumes import VolumeSettings
+from impl.config.apis import VolumeSettings
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX, Stored

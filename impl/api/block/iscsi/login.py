@@ -19,7 +19,7 @@ from impl.api.block.iscsi.wire import (
     render_keys,
 )
 from impl.api.block.serving import ANONYMOUS, Violation
-from impl.config.volumes import VolumeSettings
+from impl.config.apis import VolumeSettings
 from impl.environment import Random
 
 SECURITY, FULL_FEATURE = 0, 3

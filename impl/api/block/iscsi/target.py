@@ -10,8 +10,8 @@ from impl.api.block.iscsi.session import Session
 from impl.api.block.iscsi.wire import Link, render_keys
 from impl.api.block.scsi.task import Nexus, Unit
 from impl.api.block.serving import HANDSHAKE_S, Connection
-from impl.config.settings import Address
-from impl.config.volumes import VolumeSettings
+from impl.config.apis import VolumeSettings
+from impl.config.schema import Address
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.gateway import Gateway

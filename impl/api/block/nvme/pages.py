@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from impl.api.block.nvme.wire import IN_CAPSULE_BYTES, QUEUE_ENTRIES, TRANSFER_BYTES_MAX
-from impl.config.settings import Address
+from impl.config.schema import Address
 from impl.services.volumes.disk import Export
 from impl.services.volumes.log.trace import SECTOR_BYTES
 

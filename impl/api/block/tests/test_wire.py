@@ -18,8 +18,8 @@ from impl.api.block.nvme.target import DISCOVERY, NvmeServer
 from impl.api.block.scsi.commands import COMMANDS, execute
 from impl.api.block.scsi.task import Failed, Nexus, Task, Unit
 from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connection, Port, digest
-from impl.config.settings import Address
-from impl.config.volumes import ChapAccount, VolumeSettings
+from impl.config.apis import ChapAccount, VolumeSettings
+from impl.config.schema import Address
 from impl.request_scope import DocumentBudget
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.tests.rig import Rig, filled

@@ -23,8 +23,8 @@ from impl.api.s3.wire import checksums, lock_headers, metadata, shapes, upload_c
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
 from impl.api.s3.wire.shapes import CompletePart
+from impl.config.tiers import UPLOAD_ID_END
 from impl.environment import Clock
-from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.node.interface import Made, ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition

@@ -9,8 +9,7 @@ import msgspec
 from impl.api.http.exchange import Request
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
-from impl.config.rules import RuleSettings
-from impl.config.settings import S3Settings
+from impl.config.apis import RuleSettings, S3Settings
 from impl.environment import RealClock
 
 BUCKET = "/the-bucket"

@@ -9,7 +9,7 @@ import pytest
 from impl.api.http.exchange import Request, Response
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble, Written
-from impl.config.settings import S3Settings
+from impl.config.apis import S3Settings
 from impl.environment import RealClock
 from impl.errors import NoQuorum
 from impl.model import NULL_VERSION, UPLOADS_START, Head

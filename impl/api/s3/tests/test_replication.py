@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from impl.api.s3.api import OTHERS
 from impl.api.s3.tests.face import BUCKET, Face
-from impl.archive.settings import ArchiveSettings
-from impl.config.rules import RuleSettings, Target
+from impl.config.apis import RuleSettings, TargetSettings
+from impl.config.tiers import ArchiveSettings
 from impl.errors import TargetUnavailable
 from impl.services.buckets.registers import change_bucket
 from impl.services.jobs.delivery import Body, Reply, message
@@ -28,7 +28,7 @@ class Sites:
     """Two clusters, and the courier between them, which keeps what it has `sent`."""
 
     def __init__(self) -> None:
-        self.near, self.far = Face(rules=RuleSettings(targets=(Target("far", "s3", ("*",)),))), Face()
+        self.near, self.far = Face(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), Face()
         self.sent: list[tuple[str, str, str, bytes, Mapping[str, str]]] = []
         self.loses_reply = False
 
@@ -48,10 +48,12 @@ class Sites:
     async def status(self, path: str = PATH) -> str:
         return (await self.near.request("HEAD", f"/{path}")).headers["x-amz-replication-status"]
 
-    async def notify(self, target: Target, message: bytes) -> None:
+    async def notify(self, target: TargetSettings, message: bytes) -> None:
         raise NotImplementedError
 
-    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
         path, _, query = url.partition("?")
         self.sent.append((method, path, query, b"".join([bytes(piece) async for piece in body.pieces()]), headers))
         reply = await self.far.request(*self.sent[-1])

@@ -7,7 +7,7 @@ import pytest
 from impl.api.s3.tests.face import BUCKET, Face, Reply, run
 from impl.api.s3.wire import checksums
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, checksum_of
-from impl.config.settings import PART_BYTES_MIN
+from impl.config.apis import PART_BYTES_MIN
 
 KEY = f"{BUCKET}/k"
 PARTS = (b"a" * PART_BYTES_MIN, b"end")

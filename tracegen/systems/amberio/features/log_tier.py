@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.config.settings import Settings
+from impl.config.tiers import LogSettings
 from impl.logtier.service import LogService
-from impl.logtier.settings import LogSettings
 from impl.logtier.tier import Sizes, Surroundings
 from tracegen.systems.amberio.features.logged_buckets import MARK, PLAIN, RETENTION_S, VERSIONED, LoggedBucketsWorkload
 from tracegen.systems.amberio.sim.archive import SimBucket

@@ -9,7 +9,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, TypeVar
 
-from impl.config.rules import RuleSettings, Target
+from impl.config.apis import RuleSettings, TargetSettings
 from impl.errors import TargetUnavailable
 from impl.services.jobs.delivery import Body, Reply
 from tracegen.systems.amberio.features.archive import ArchiveWorkload
@@ -32,7 +32,7 @@ DRILLS: Final[Mapping[str, type[FeatureWorkload]]] = {
     "logged_buckets": LogTierWorkload,
     "repairs": RepairsWorkload,
 }
-_TARGETS: Final = (Target(WEBHOOK, "webhook", ("*",)), Target(STORE, "s3", ("*",)))
+_TARGETS: Final = (TargetSettings(WEBHOOK, "webhook", ("*",)), TargetSettings(STORE, "s3", ("*",)))
 SETTINGS: Final = {
     "object_lock": RuleSettings(lifecycle_every_s=0.3, lifecycle_day_s=DAY_S),
     "lifecycle": RuleSettings(lifecycle_every_s=0.1, lifecycle_day_s=DAY_S),
@@ -54,7 +54,7 @@ class SimDeliveryClient:
         self._rng = random.Random(f"{seed}/courier")
         self._under_way: list[asyncio.Task[object]] = []
 
-    async def notify(self, target: Target, message: bytes) -> None:
+    async def notify(self, target: TargetSettings, message: bytes) -> None:
         """Hand the message to the drill."""
 
         async def arrive() -> None:
@@ -63,7 +63,9 @@ class SimDeliveryClient:
 
         await self._carry(arrive)
 
-    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
         """Send the request to a node of the same cluster."""
         text = b"".join([piece async for piece in body.pieces()]).decode()
         response = await self._carry(lambda: self._drill.ask(method, url, text, headers))

@@ -15,7 +15,7 @@ from typing import Final, cast
 import msgspec
 
 from impl.cluster.secret import Secret
-from impl.config.settings import NodeSettings
+from impl.config.cluster import NodeSettings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, Opening, open_engine
@@ -272,7 +272,7 @@ class SimCluster:
                     self._problems.append(f"{node.name} says that it is ready, and has not caught up")
                 if inside.is_ready_too_long:
                     node.violations[f"{node.name} says that it is ready, and is not an active member"] = None
-        if self._settings.bodies.rules:
+        if self._settings.bodies.codes:
             self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
 

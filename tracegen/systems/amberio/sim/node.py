@@ -15,7 +15,6 @@ import structlog
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
-from impl.access.settings import MonitoringSettings
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.iam.api import IamApi
@@ -27,9 +26,10 @@ from impl.archive.bucket import Bucket
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits as ArchiveLimits
-from impl.archive.settings import ArchiveSettings
 from impl.cluster.registry.embedded import Cluster as ClusterTable
+from impl.config.monitoring import MonitoringSettings
 from impl.config.settings import Settings
+from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import configured

@@ -3,36 +3,28 @@
 import dataclasses
 import functools
 import random
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.access.settings import NativeSettings
 from impl.archive.retries import Limits as ArchiveLimits
-from impl.archive.settings import ArchiveSettings, ScanSettings, read_archive
-from impl.bodies.settings import BodySettings, read_bodies
+from impl.bodies.codec import check_codes
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
-from impl.config.rules import RuleSettings
-from impl.config.section import Faults, Section
-from impl.config.settings import (
-    Address,
-    AuthSettings,
-    DiskSettings,
-    HealingSettings,
-    Limits,
-    LoggingSettings,
-    NodeSettings,
-    Replication,
-    S3Settings,
-    Settings,
-    StorageSettings,
-    TraceSettings,
-)
+from impl.config.apis import NativeSettings, RuleSettings, S3Settings
+from impl.config.cluster import AuthSettings, DiskSettings, HealingSettings, NodeSettings, Replication
+from impl.config.limits import Limits
+from impl.config.monitoring import LoggingSettings, TraceSettings
+from impl.config.schema import Address, read
+from impl.config.settings import Settings
+from impl.config.source import Errors, Source
+from impl.config.storage import BodySettings, EngineName, StorageSettings
+from impl.config.tiers import ArchiveSettings, LogSettings, ScanSettings
 from impl.errors import ConfigError
-from impl.logtier.settings import LogSettings
 from impl.protocol.placement import Site, place
 from tracegen.backends.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.core.errors import HarnessError
@@ -81,7 +73,7 @@ def settings_of(
         replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
         auth=AuthSettings(SECRET),
         limits=limits,
-        storage=StorageSettings(shape.engine),
+        storage=StorageSettings(cast(EngineName, shape.engine)),
         healing=_healing(shape),
         bodies=body_settings(shape.code, shape.nodes),
         trace=TraceSettings(traces is not None, traces),
@@ -135,27 +127,27 @@ def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
     if not shape.is_there:
         return ArchiveSettings()
     place = {"s3": {"s3": {"bucket": "simulated"}}, "directory": {"directory": {"path": "simulated"}}}[shape.kind]
-    faults = Faults("the scenario")
-    section = Section("archive", shape.node_config(place), faults)
-    settings = read_archive(section)
-    section.refuse_unknown()
-    try:
-        faults.raise_any()
-    except ConfigError as error:
-        raise HarnessError(str(error)) from error
-    return settings
+    with _parsing("archive", shape.node_config(place)) as source:
+        return read(ArchiveSettings, source)
 
 
 def body_settings(code: str, nodes: int) -> BodySettings:
     """The section `bodies`, parsed as from a file. Raises HarnessError for what the server would refuse."""
-    faults = Faults("the scenario")
-    tree = {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}
-    settings = read_bodies(Section("bodies", tree, faults), nodes)
+    with _parsing("bodies", {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}) as source:
+        settings = read(BodySettings, source)
+        settings.check_cluster(source, nodes)
+        check_codes(settings)
+        return settings
+
+
+@contextmanager
+def _parsing(key: str, tree: object) -> Iterator[Source]:
+    errors = Errors("the scenario")
     try:
-        faults.raise_any()
+        yield Source(tree, errors, key=key)
+        errors.raise_any()
     except ConfigError as error:
         raise HarnessError(str(error)) from error
-    return settings
 
 
 def _healing(shape: ClusterShape) -> HealingSettings:

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from checker.history.blocks import OF_VOLUMES, Request, judge
-from impl.config.volumes import VolumeSettings
+from impl.config.apis import VolumeSettings
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.log.objects import Layout

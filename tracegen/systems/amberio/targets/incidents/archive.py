@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Final
 
-from impl.archive.interface import KEY_BYTES_MAX
+from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, ArchiveShape
 from tracegen.core.scenario import ClusterShape

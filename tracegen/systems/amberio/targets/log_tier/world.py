@@ -8,9 +8,9 @@ from typing import Final
 
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
+from impl.config.tiers import LogSettings, WalSettings
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.service import LogService
-from impl.logtier.settings import LogSettings, WalSettings
 from impl.logtier.tier import Sizes, Surroundings
 from impl.logtier.trace import Trace
 from tracegen.backends.sim.loop import Owner, SimLoop
@@ -49,7 +49,7 @@ class World:
             bytes_max=pick((15_000, 10**6)),
             followers=pick(((), ("n3",))),
             follower_lag_s=1.0,
-            releases=rng.random() < 0.7,
+            low_water_mark="automatic" if rng.random() < 0.7 else "manual",
             lease_s=pick((0.6, 2.0)),
             ship_every_s=pick((0.25, 1.5)),
             segment_bytes=pick((500, 3000)),

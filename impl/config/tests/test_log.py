@@ -3,8 +3,8 @@
 import pytest
 
 from impl.config.file import settings_of
+from impl.config.tiers import LogSettings
 from impl.errors import ConfigError
-from impl.logtier.settings import LogSettings
 
 NODES = [{"node_id": name, "bind_addr": f"{name}:1", "disks": [{"path": "/d"}]} for name in ("n1", "n2")]
 BASE = {
@@ -36,7 +36,7 @@ def test_the_flat_keys_mean_what_the_section_does() -> None:
         ({"log": LOG | {"followers": ["n9"]}}, "use ids of nodes: n1, n2"),
     ],
 )
-def test_a_fault_says_what_to_do(more: dict[str, object], text: str) -> None:
+def test_an_error_says_what_to_do(more: dict[str, object], text: str) -> None:
     with pytest.raises(ConfigError, match=text):
         read(**more)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.access.settings import anonymous_access, is_loopback
+from impl.config.apis import anonymous_access, is_loopback
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from impl.bodies.codec import check_codes
 from impl.config.file import settings_of
 from impl.config.settings import Settings
 from impl.errors import ConfigError
@@ -29,7 +30,7 @@ def test_the_longest_prefix_chooses_the_code_and_internal_registers_have_none() 
 
 
 @pytest.mark.parametrize(
-    ("bodies", "said"),
+    ("bodies", "message"),
     [
         ({"rs": {"k": 6, "m": 5}, "backend": "isa_l_vandermonde"}, r"cannot decode it without .*; use isa_l_cauchy"),
         ({"lrc": {}, "backend": "isa_l_cauchy"}, "use isa_l_vandermonde or liberasurecode"),
@@ -42,9 +43,9 @@ def test_the_longest_prefix_chooses_the_code_and_internal_registers_have_none() 
         ({"rules": [{"prefix": "a"}, {"prefix": "a"}]}, "give each rule its own"),
     ],
 )
-def test_a_code_that_cannot_work_is_refused_with_the_remedy(bodies: object, said: str) -> None:
-    with pytest.raises(ConfigError, match=said):
-        settings(bodies)
+def test_a_code_that_cannot_work_is_refused_with_the_remedy(bodies: object, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        check_codes(settings(bodies).bodies)
 
 
 @pytest.mark.parametrize(

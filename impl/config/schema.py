@@ -1,0 +1,298 @@
+'''How settings are declared, and the one reader of such declarations.
+
+A setting is a field of a `Section`. Its type, range, default and description stand together:
+
+    fanout: Annotated[int, Range(2, 64)] = 8
+    """How many runs of one level are merged into one of the next."""
+
+A field without a default is required. Rules that involve several settings are code, in `Section.validated`.
+The reference page and the JSON schema are generated from the same declarations (ci/reference/configuration.py).
+'''
+
+import functools
+import math
+import re
+import types
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, Self, TypeVar, Union, get_args, get_origin
+
+import msgspec
+
+from impl.config.secret_values import names_a_secret
+from impl.config.source import HIDDEN, Source
+
+KIB: Final = 1024
+MIB: Final = 1024 * KIB
+GIB: Final = 1024 * MIB
+
+
+class Section(msgspec.Struct, frozen=True):
+    """A mapping in the configuration file. Its repr omits secrets."""
+
+    def validated(self, source: Source) -> Self:
+        """Report the errors that involve several settings, and fill in `Derived` defaults.
+
+        Runs even if a setting was invalid; that one then has its default, or a placeholder.
+        """
+        return self
+
+    def __repr__(self) -> str:
+        shown = (setting.name for setting in settings_in(type(self)) if not setting.is_secret)
+        return f"{type(self).__name__}({', '.join(f'{name}={getattr(self, name)!r}' for name in shown)})"
+
+
+class Address(msgspec.Struct, frozen=True):
+    """Where to listen or connect."""
+
+    host: str = ""
+    port: int = 0
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @classmethod
+    def parse(cls, text: str) -> "Address | None":
+        """Read host:port, where an IPv6 host may be in brackets; None if the text has another form."""
+        host, _, port = text.rpartition(":")
+        is_port = port.isascii() and port.isdigit() and 0 < int(port) < 65536
+        return cls(host.strip("[]"), int(port)) if host and is_port else None
+
+
+@dataclass(frozen=True)
+class Range:
+    """The bounds of a number. They are inclusive, unless the number must be `above` the lower one."""
+
+    low: float
+    high: float = math.inf
+    above: bool = False
+
+    def __contains__(self, number: float) -> bool:
+        return self.low <= number <= self.high and number < 2**64 and not (self.above and number == self.low)
+
+    def __str__(self) -> str:
+        if self.high < math.inf:
+            return f"from {self.low} to {self.high}"
+        return f"above {self.low}" if self.above else f"of {self.low} or more"
+
+
+@dataclass(frozen=True)
+class Match:
+    """The pattern or predicate that a text must satisfy, and the remedy if it does not."""
+
+    rule: str | Callable[[str], object]
+    remedy: str
+
+    def __contains__(self, text: str) -> bool:
+        return bool(re.fullmatch(self.rule, text, re.DOTALL) if isinstance(self.rule, str) else self.rule(text))
+
+
+@dataclass(frozen=True)
+class Key:
+    """The key in the file, if it is not the field's name, and another spelling of it. See `Source.at` for the form."""
+
+    name: str = ""
+    alias: str = ""
+
+
+@dataclass(frozen=True)
+class Derived:
+    """Describes a default that depends on other settings."""
+
+    description: str
+
+
+@dataclass(frozen=True)
+class Agreed:
+    """Safety requires that all nodes have the same `canonical` form of this setting (agreed.py)."""
+
+    canonical: Callable[[Any], object] = lambda value: value
+
+
+@dataclass(frozen=True)
+class Secret:
+    """The value may contain a secret, although the name of the setting does not say so (secret_values.py)."""
+
+
+Seconds = Annotated[float, Range(0, above=True)]
+Positive = Annotated[int, Range(1, 2**50)]
+
+_Marker = TypeVar("_Marker")
+_Section = TypeVar("_Section", bound=Section)
+
+
+@dataclass(frozen=True)
+class Setting:
+    """The declaration of one field. In a `container`, a tuple or a Mapping, `kind` is the type of each item."""
+
+    name: str
+    kind: Any
+    container: object
+    default: object
+    markers: tuple[object, ...]
+
+    def marker(self, kind: type[_Marker]) -> _Marker | None:
+        """The annotation of this class, if the field has one."""
+        return next((marker for marker in self.markers if isinstance(marker, kind)), None)
+
+    @property
+    def keys(self) -> list[str]:
+        """The key in the file, followed by its alias if it has one."""
+        key = self.marker(Key) or Key()
+        return [name for name in (key.name or self.name, key.alias) if name]
+
+    @property
+    def choices(self) -> tuple[str, ...]:
+        """The values of a Literal; empty for other types."""
+        return get_args(self.kind) if get_origin(self.kind) is Literal else ()
+
+    @property
+    def is_section(self) -> bool:
+        """Does it consist of further settings?"""
+        return isinstance(self.kind, type) and issubclass(self.kind, Section)
+
+    @property
+    def is_required(self) -> bool:
+        """Must the file have a value for it?"""
+        return self.default is msgspec.NODEFAULT and self.marker(Derived) is None
+
+    @property
+    def is_secret(self) -> bool:
+        """Must its value stay out of error messages and logs?"""
+        return names_a_secret(self.name) or self.marker(Secret) is not None
+
+    @property
+    def expected(self) -> str:
+        """The valid values, in words."""
+        if self.kind in (int, float):
+            return f"a {'whole ' if self.kind is int else ''}number {self.marker(Range)}"
+        words = {bool: "true or false", str: "a text", Path: "a path", Address: "host:port"}
+        return " or ".join(self.choices) or words[self.kind]
+
+
+@functools.cache
+def settings_in(section: type[Section]) -> tuple[Setting, ...]:
+    """The declarations of a section, in their order."""
+    return tuple(map(_declaration, msgspec.structs.fields(section)))
+
+
+def full_key(parent: str, key: str) -> str:
+    """The dotted key from the root, for a key that is declared in the section at `parent`."""
+    return key[1:] if key.startswith("/") else f"{parent}.{key}".lstrip(".")
+
+
+def read(section: type[_Section], source: Source) -> _Section:
+    """Read a whole tree. Errors are reported to `source`, and the result is only valid if there are none."""
+    settings = _read_section(section, source)
+    source.reject_unknown()
+    return settings
+
+
+def _declaration(field: msgspec.structs.FieldInfo) -> Setting:
+    kind, container = field.type, None
+    markers: list[object] = []
+    while (origin := get_origin(kind)) in (Annotated, Union, types.UnionType, tuple, Mapping):
+        arguments = get_args(kind)
+        if origin is Annotated:
+            markers += arguments[1:]
+        elif origin in (tuple, Mapping):
+            container = origin
+        kind = arguments[1] if origin is Mapping else arguments[0]
+    default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+    return Setting(field.name, kind, container, default, tuple(markers))
+
+
+def _read_section(section: type[_Section], source: Source) -> _Section:
+    values = {setting.name: _read_setting(setting, _locate(setting, source)) for setting in settings_in(section)}
+    settings: _Section = section(**values)
+    return settings.validated(source)
+
+
+def _locate(setting: Setting, section: Source) -> Source:
+    """The position of whichever spelling of the key the file uses."""
+    source, *aliases = map(section.at, setting.keys)
+    for alias in aliases:
+        if source.value is None and alias.value is not None:
+            return alias
+        if alias.value not in (None, source.value):
+            theirs, ours = (HIDDEN, HIDDEN) if setting.is_secret else (alias.value, source.value)
+            alias.reject(theirs, f"but {source.key} is {ours}; give only one of them")
+    return source
+
+
+def _read_setting(setting: Setting, source: Source) -> object:
+    if setting.container is Mapping:
+        return {name: _read_value(setting, source.child(name)) for name in source.mapping()}
+    if setting.container is tuple:
+        value: object = _read_list(setting, source)
+    elif source.value is None or (source.value == "" and setting.kind in (str, Path, Address)):
+        if setting.is_required:
+            wanted = "this section" if setting.is_section else setting.expected
+            source.reject("missing" if source.value is None else "empty", f"give {wanted}")
+        value = _read_value(setting, source) if setting.is_section and setting.default is not None else None
+    else:
+        value = _read_value(setting, source)
+    if value is not None:
+        return value
+    if setting.default is not msgspec.NODEFAULT:
+        return setting.default
+    return () if setting.container else setting.kind()
+
+
+def _read_list(setting: Setting, source: Source) -> tuple[object, ...] | None:
+    if source.value in (None, []) and setting.is_required:
+        source.reject("missing" if source.value is None else "empty", "give a list with at least one entry")
+    elif isinstance(source.value, list):
+        values = (_read_value(setting, item) for item in source.items(indexed=setting.is_section))
+        return tuple(value for value in values if value is not None)
+    elif source.value is not None:
+        source.reject(repr(source.value), "use a list")
+    return None
+
+
+def _read_value(setting: Setting, source: Source) -> object:
+    """A section or a scalar; None if it is invalid."""
+    kind, value, bounds = setting.kind, source.value, setting.marker(Range)
+    if setting.is_section:
+        return _read_section(kind, source)
+    if value in setting.choices or (kind is bool and isinstance(value, bool)):
+        return value
+    if bounds and isinstance(value, int | float) and type(value) in (int, kind) and value in bounds:
+        return kind(value)
+    if kind in (str, Path, Address) and type(value) in (str, int) and value != "":
+        return _read_text(setting, source, str(value))
+    example = f", such as {setting.default:.16g}" if bounds and isinstance(setting.default, int | float) else ""
+    source.reject(HIDDEN if setting.is_secret else repr(value), f"use {setting.expected}{example}")
+    return None
+
+
+def _read_text(setting: Setting, source: Source, text: str) -> str | Path | Address | None:
+    if setting.kind is Path:
+        return _read_path(source, text)
+    if setting.kind is Address:
+        if (address := Address.parse(text)) is None:
+            source.reject(text, "use host:port, such as 127.0.0.1:8080")
+        return address
+    if (match := setting.marker(Match)) and text not in match:
+        source.reject(HIDDEN if setting.is_secret else text, match.remedy)
+    return text
+
+
+def _read_path(source: Source, text: str) -> Path:
+    """Resolve a path. If it was probably meant from the working directory, a node could start on an empty disk."""
+    path, other = source.directory / text, Path(text)
+    if path != other and not _has_content(path) and _has_content(other):
+        source.reject(
+            text,
+            f"this is {path}, relative to this file, and nothing is there; there is something at "
+            f"{other.absolute()}, relative to the working directory: write the absolute path that you mean",
+        )
+    return path
+
+
+def _has_content(path: Path) -> bool:
+    try:
+        return any(path.iterdir()) if path.is_dir() else path.exists()
+    except OSError:
+        return False
