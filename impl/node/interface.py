@@ -157,7 +157,49 @@ class ColdTier(Protocol):
     def evict_transitioned(self) -> None: ...
 
 
-class Node(Protocol):
+class ObjectWriter(Protocol):
+    """All changes of objects, and the read that they are based on."""
+
+    async def put(
+        self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
+    ) -> Written: ...
+    async def delete(
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
+    ) -> Written: ...
+    async def head(self, path: str) -> Head | None: ...
+    async def write(
+        self,
+        path: str,
+        stored: Stored,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        content_type: str,
+        attributes: Attributes = (),
+        versioned: bool = False,
+    ) -> Written: ...
+    async def mark(
+        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
+    ) -> Written: ...
+    async def amend(
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int,
+        attributes: Attributes,
+        bypass: bool = False,
+    ) -> Written: ...
+
+
+class Node(ObjectWriter, Protocol):
     """The coordinator of client requests."""
 
     @property
@@ -175,19 +217,6 @@ class Node(Protocol):
     def lag(self) -> Lag | None: ...
     def locate(self, path: str) -> tuple[int, ReplicaSet]: ...
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]: ...
-    async def put(
-        self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
-    ) -> Written: ...
-    async def delete(
-        self,
-        path: str,
-        *,
-        condition: Condition,
-        write_id: str | None,
-        version: int = NULL_VERSION,
-        bypass: bool = False,
-    ) -> Written: ...
-    async def head(self, path: str) -> Head | None: ...
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
     async def list(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
@@ -195,7 +224,7 @@ class Node(Protocol):
 
 
 class ObjectNode(Node, Protocol):
-    """What the S3 API also needs: to store a body first, then write a head that refers to it, with attributes."""
+    """What the S3 API also needs: bodies that are stored before their heads, the archive and the log."""
 
     @property
     def cold_tier(self) -> ColdTier | None: ...
@@ -214,36 +243,11 @@ class ObjectNode(Node, Protocol):
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects: ...
     def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
-    async def write(
-        self,
-        path: str,
-        stored: Stored,
-        *,
-        condition: Condition,
-        write_id: str | None,
-        content_type: str,
-        attributes: Attributes = (),
-        versioned: bool = False,
-    ) -> Written: ...
-    async def mark(
-        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
-    ) -> Written: ...
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
 
     async def await_archive(self, path: str, head: Head) -> None:
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
-
-    async def amend(
-        self,
-        path: str,
-        *,
-        condition: Condition,
-        write_id: str | None,
-        version: int,
-        attributes: Attributes,
-        bypass: bool = False,
-    ) -> Written: ...
 
 
 class Healed(Protocol):

@@ -1,12 +1,12 @@
 """S3 access control: every request passes `Access.admit` before its operation starts.
 
 The row of each operation (`operations.py`) names the permission that it needs; some headers add others, which are here.
-`impl/access/authorizer.py` decides who has them. If that depends on an object's ACL or tags, the operation runs on a
-view of the node that decides again at each read (`checked_view`), so the head that is checked is the head that is used.
+`impl/access/authorizer.py` decides who has them. If that depends on an object's ACL or tags, it is decided again at
+each read (`Call.authorized`), so the head that is checked is the head that is used.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, cast
+from typing import Final
 
 import msgspec
 
@@ -20,7 +20,7 @@ from impl.api.s3.wire import acls, control, metadata, xml_requests
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
 from impl.model import Head
-from impl.node.interface import Listing, ObjectNode
+from impl.node.interface import ObjectNode
 from impl.s3_errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
 from impl.services.buckets.service import Buckets
 from impl.services.objects.uploads import UploadRegisters
@@ -74,10 +74,9 @@ class Deferred(msgspec.Struct, frozen=True):
 
 
 class Admitted(msgspec.Struct, frozen=True):
-    """A request that is authorised, except for its `deferred` permissions."""
+    """A request that is authorised, except for the permissions in `call.deferred`."""
 
     call: Call
-    deferred: tuple[Deferred, ...] = ()
 
     def masked(self, error: S3Error) -> S3Error:
         """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
@@ -128,7 +127,7 @@ class Access:
             deferred += _admit(authorizer, needed, call.target.key, version)
         for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
             each.check(await self._node.head(each.path))
-        return Admitted(call, deferred)
+        return Admitted(msgspec.structs.replace(call, deferred=deferred) if deferred else call)
 
     async def _admit_to_account(self, call: Call) -> Admitted:
         """CreateBucket; and ListBuckets, which shows each caller what it may see."""
@@ -180,7 +179,7 @@ class Access:
             return Admitted(call)
         reader = await self._authorizer(call, source.bucket, _SOURCE_OWNER_EXPECTED)
         deferred = _admit(reader, action_on(_READ, source.version_id), source.key, source.version_id)
-        return Admitted(msgspec.structs.replace(call, source=reader), deferred)
+        return Admitted(msgspec.structs.replace(call, source=reader, deferred=deferred))
 
     async def _authorizer(self, call: Call, name: str, expected: str) -> Authorizer[Bucket]:
         """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
@@ -243,31 +242,3 @@ def _admit(
     if key is None or not authorizer.depends_on_object(action, key, version_id):
         raise authorizer.refusal(authorizer.decide(action, key, version_id))
     return (Deferred(authorizer, action, key, version_id),)
-
-
-def checked_view(node: ObjectNode, deferred: Sequence[Deferred]) -> ObjectNode:
-    """A view of the node that checks these permissions against each head of their objects that is read."""
-    return cast(ObjectNode, _CheckedView(node, deferred))
-
-
-class _CheckedView:
-    """Passes everything to the node except `head` and the lists."""
-
-    def __init__(self, node: ObjectNode, deferred: Sequence[Deferred]) -> None:
-        self._node = node
-        self._deferred = deferred
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._node, name)
-
-    async def head(self, path: str) -> Head | None:
-        head = await self._node.head(path)
-        for each in self._deferred:
-            if each.path == path:
-                each.check(head)
-        return head
-
-    async def list(self, *_: object) -> Listing:
-        raise AccessDenied()
-
-    list_objects = list

@@ -17,7 +17,7 @@ from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Res
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
-from impl.api.s3.access import Access, Admitted, Place, checked_view
+from impl.api.s3.access import Access, Place
 from impl.api.s3.access_log import Served, record
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
@@ -84,7 +84,6 @@ class S3Api:
         quotas: Quotas | None = None,
         workers: Workers | None = None,
     ) -> None:
-        self._workers = workers
         self._node = node
         self._iam = iam
         self._settings = settings
@@ -107,7 +106,9 @@ class S3Api:
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
         self._logs = AccessLogs(self._buckets, self._keys.encryption, clock)
         self.upload_meter = UploadMeter()
-        self._handlers = self._handlers_on(node)
+        self._handlers = Handlers(
+            node, self._buckets, clock, settings.part_bytes_min, self._keys, meter=self.upload_meter, workers=workers
+        )
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -239,7 +240,7 @@ class S3Api:
         if row.name.startswith("List"):
             await reserve("listing", LISTING_BYTES * (2 if row.place[2] in ("versions", "uploads") else 1))
         try:
-            served = await row.serve(self._handlers_for(admitted))(call)
+            served = await row.serve(self._handlers)(call)
         except S3Error as error:
             raise admitted.masked(error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
@@ -295,18 +296,6 @@ class S3Api:
             raise AccessDenied(
                 "Access Denied: this node has no access keys yet; its operator gives it some with s3.credentials_file"
             )
-
-    def _handlers_for(self, admitted: Admitted) -> Handlers:
-        """The handlers, on a view of the node that shows only what the request may read."""
-        if not admitted.deferred:
-            return self._handlers
-        return self._handlers_on(checked_view(self._node, admitted.deferred))
-
-    def _handlers_on(self, node: ObjectNode) -> Handlers:
-        part_bytes_min = self._settings.part_bytes_min
-        return Handlers(
-            node, self._buckets, self._clock, part_bytes_min, self._keys, meter=self.upload_meter, workers=self._workers
-        )
 
 
 def _as_path(about: Target) -> str:

@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import Final
+from typing import Final, Protocol
 from urllib.parse import unquote_to_bytes
 from wsgiref.handlers import format_date_time
 
@@ -24,7 +24,8 @@ from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
-from impl.node.interface import ObjectNode
+from impl.model import Head
+from impl.node.interface import ObjectWriter
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
@@ -38,6 +39,16 @@ XML_TYPE: Final = ("Content-Type", "application/xml")
 XML_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest document that a client may send: a DeleteObjects or CompleteMultipartUpload with many entries."""
 _INVOCATION_CHARACTERS_MAX: Final = 100
+
+
+class DeferredPermission(Protocol):
+    """A permission that depends on the ACL or the tags of the object at `path`."""
+
+    @property
+    def path(self) -> str: ...
+
+    def check(self, head: Head | None) -> None:
+        """Raises AccessDenied unless this head allows it."""
 
 
 class Call(msgspec.Struct, frozen=True):
@@ -58,6 +69,7 @@ class Call(msgspec.Struct, frozen=True):
     may_all: bool = False
     form: FormUpload | None = None
     source: Authorizer[Bucket] | None = None
+    deferred: tuple[DeferredPermission, ...] = ()
     acl: Acl = PRIVATE
     """The ACL of the object that the request writes."""
     read_ahead: bytes | None = None
@@ -74,6 +86,13 @@ class Call(msgspec.Struct, frozen=True):
         """The bucket as read at the start of the request. Only for operations on a bucket."""
         assert self.authorizer is not None
         return self.authorizer.bucket
+
+    def authorized(self, path: str, head: Head | None) -> Head | None:
+        """The head, if it grants the `deferred` permissions; else raises AccessDenied. Use it on each object read."""
+        for each in self.deferred:
+            if each.path == path:
+                each.check(head)
+        return head
 
     def require(self, action: str, key: str, version_id: str | None = None, if_match: str | None = None) -> None:
         """Raises AccessDenied unless the requester may do this to an object; for requests with several of them."""
@@ -116,7 +135,7 @@ class Call(msgspec.Struct, frozen=True):
         if isinstance(self.request.body, BodyStream):
             await guard.require_same(self.found)
 
-    def writer(self, writers: Writers) -> ObjectNode:
+    def writer(self, writers: Writers) -> ObjectWriter:
         """What the request changes objects through, so that the rules of its bucket apply."""
         return writers.into(self.found, self.request.origin(self.stamp))
 

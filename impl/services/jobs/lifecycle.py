@@ -167,8 +167,8 @@ class Lifecycle:
             return await delete_current(node, bucket, path, condition=judged, write_id=None)
         if step.action != "transition":
             return await node.delete(path, condition=judged, write_id=None, version=step.version)
-        assert node.cold_tier is not None
-        await node.cold_tier.archive(path)  # from now on the archive follows the path, whatever its mode
+        assert self._node.cold_tier is not None
+        await self._node.cold_tier.archive(path)  # from now on the archive follows the path, whatever its mode
         cold = with_attribute(head.attributes, EVICT_AFTER, attribute(head.attributes, EVICT_AFTER) or "0")
         cold = with_attribute(cold, STORAGE_CLASS, step.storage_class)
         return await node.amend(path, condition=judged, write_id=None, version=step.version, attributes=cold)

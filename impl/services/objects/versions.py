@@ -12,7 +12,7 @@ from ulid import ULID
 
 from impl.errors import InvalidArgument
 from impl.model import NULL_VERSION, STATE_START, WHOLE_OBJECT, Attributes, Head
-from impl.node.interface import ObjectNode, Written
+from impl.node.interface import ObjectNode, ObjectWriter, Written
 from impl.protocol.change import Condition, recorded
 from impl.services.rules.bucket import Bucket
 
@@ -68,7 +68,7 @@ def metadata_bytes(attributes: Attributes) -> int:
 
 
 async def delete_current(
-    node: ObjectNode, bucket: Bucket, path: str, *, condition: Condition, write_id: str | None
+    node: ObjectWriter, bucket: Bucket, path: str, *, condition: Condition, write_id: str | None
 ) -> Written:
     """Delete the current object: with a delete marker if the bucket has versioning, otherwise permanently.
 

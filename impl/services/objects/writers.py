@@ -6,14 +6,14 @@ Every API changes objects through `Writers.into`. For a bucket without such rule
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from functools import partial
-from typing import Any, NotRequired, TypedDict, Unpack, cast
+from typing import NotRequired, TypedDict, Unpack
 
 from msgspec.structs import replace
 
 from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import NULL_VERSION, Applied, Attributes, Stored, WholeBody, with_attribute
-from impl.node.interface import BodySource, ObjectNode, Written
+from impl.model import NULL_VERSION, Applied, Attributes, Head, Stored, WholeBody, with_attribute
+from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
 from impl.protocol.retention import Lock, lock_of, with_lock
@@ -38,14 +38,14 @@ class Writers:
         self.turns = PathQueues()
         self.congested: Collection[str] = ()
 
-    def into(self, bucket: Bucket | None, by: Origin) -> ObjectNode:
-        """The node, for changing objects of this bucket."""
+    def into(self, bucket: Bucket | None, by: Origin) -> ObjectWriter:
+        """The writer for objects of this bucket."""
         if bucket is None:
             return self.node
         rules = bucket.documents
         if not (rules.object_lock or rules.notification or rules.replication or by.stamp):
             return self.node
-        return cast(ObjectNode, _Writer(self, bucket, by))
+        return _Writer(self, bucket, by)
 
 
 class _Terms(TypedDict):
@@ -61,7 +61,7 @@ _Make = Callable[..., Awaitable[Written]]
 
 
 class _Writer:
-    """Passes everything to the node except changes."""
+    """An `ObjectWriter` that applies the rules of one bucket."""
 
     def __init__(self, writers: Writers, bucket: Bucket, origin: Origin) -> None:
         self._writers = writers
@@ -70,12 +70,14 @@ class _Writer:
         self._bucket = bucket
         self._origin = origin
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._node, name)
+    async def head(self, path: str) -> Head | None:
+        return await self._node.head(path)
 
-    async def put(self, path: str, body: bytes | BodySource, *, content_type: str, **terms: Unpack[_Terms]) -> Written:
+    async def put(
+        self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
+    ) -> Written:
         stored = await self._node.store(path, WholeBody(body) if isinstance(body, bytes) else body)
-        return await self.write(path, stored, content_type=content_type, **terms)
+        return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def write(
         self, path: str, stored: Stored, *, content_type: str, versioned: bool = False, **terms: Unpack[_Terms]

@@ -99,7 +99,8 @@ class Deletes:
             refuse(target.key, condition, written)
             return written
         for _ in range(TRIES_MAX):
-            head = await self._node.head(object_path(call.bucket, target.key))
+            path = object_path(call.bucket, target.key)
+            head = call.authorized(path, await self._node.head(path))
             if recorded(head, write_id) is None:
                 _check(target, condition, head)
             unchanged = Condition("generation_is", generation=head.generation if head is not None else 0)

@@ -113,7 +113,9 @@ class Objects:
         await self._buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
         await call.recheck_bucket(self._buckets.guard)
         if call.found.is_versioned:
-            versions.check_free_space(await self._node.head(call.path), len(stored.parts), write_id)
+            versions.check_free_space(
+                call.authorized(call.path, await self._node.head(call.path)), len(stored.parts), write_id
+            )
         written = await call.writer(self._buckets.writers).write(
             call.path,
             stored,
@@ -186,7 +188,9 @@ class Objects:
         Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
         """
         version = versions.requested(call.arguments)
-        return versions.named(call.found, call.key, await self._node.head(call.path), version)
+        return versions.named(
+            call.found, call.key, call.authorized(call.path, await self._node.head(call.path)), version
+        )
 
     async def _content(
         self, call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None
@@ -208,7 +212,7 @@ class Objects:
         version = None if source.version_id is None else versions.read(source.version_id)
         path = object_path(source.bucket, source.key)
         try:
-            found = await self._node.head(path)
+            found = call.authorized(path, await self._node.head(path))
             head = versions.named(call.found, source.key, found, version)
         except MethodNotAllowed:
             raise InvalidRequest(
@@ -262,7 +266,7 @@ class Objects:
         write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
         written = await self.write(call, stored, content_type, attributes, condition, write_id)
         with once_written("copied, but it is not known when"):
-            now = await self._node.head(call.path)
+            now = call.authorized(call.path, await self._node.head(call.path))
         copy = now.at(written.version) if now is not None else None
         modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms
         if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
