@@ -1,11 +1,12 @@
-"""`BackgroundTask` runs a background task of a node: a step (a *look*) repeated for ever, with a rest in between.
+"""Background work: a `BackgroundTask` repeats a pass for ever, and a `Job` is anything that a server starts and closes.
 
-Classes with background work only define one look; starting, surviving errors and stopping are handled here. A look may
-be cancelled at any of its awaits. Nothing else repeats for ever, as its first unexpected error would end it.
+A class with background work only defines one pass; starting, surviving errors and stopping are handled here. A pass may
+be cancelled at any of its awaits. Nothing else loops for ever, as its first unexpected error would end it.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
@@ -18,63 +19,116 @@ from impl.environment import Clock
 from impl.errors import AmberioError
 
 CLOSE_S: Final = 5.0
-"""How long a closing node waits for a look that does not react to being cancelled."""
+"""How long a closing node waits for a pass that does not react to being cancelled."""
 
-FAILED_REST_S: Final = 1.0
-"""The pause after a rest that failed."""
+FAILED_WAIT_S: Final = 1.0
+"""The pause after a wait that failed."""
 
 log = structlog.get_logger(__name__)
-Rest = Callable[[], Awaitable[None]]
+Wait = Callable[[], Awaitable[None]]
 
 
-def every(clock: Clock, seconds: float) -> Rest:
-    """A rest of this many seconds."""
+def every(clock: Clock, seconds: float) -> Wait:
+    """A wait of this many seconds."""
     return partial(clock.sleep, seconds)
 
 
-class BackgroundTask:
-    """A background task: looks, rests, and looks again until it is closed. `name` identifies it in logs and metrics.
+class Job(Collector):
+    """A part of a server with background tasks, metrics, or resources to release. Subclasses override what they need.
 
-    A look that fails is abandoned, and the next one follows after the usual rest. An AmberioError may be transient. Any
+    Nothing runs before `start`. `close` is called even if the job was never started.
+    """
+
+    tasks: Sequence["BackgroundTask"] = ()
+
+    def all_tasks(self) -> Sequence["BackgroundTask"]:
+        """The tasks, and those of any jobs within this one."""
+        return self.tasks
+
+    def start(self) -> None:
+        """Start the tasks."""
+        for task in self.tasks:
+            task.start()
+
+    async def close(self) -> None:
+        """Stop the tasks."""
+        for task in self.tasks:
+            await task.close()
+
+    def collect(self) -> Iterable[Metric]:
+        """The job's own metrics."""
+        return ()
+
+
+class JobGroup(Job):
+    """Jobs that start in order and close in reverse, so each may use those before it. Unless enabled, none starts."""
+
+    def __init__(self, *jobs: Job, is_enabled: bool = True) -> None:
+        self._jobs = jobs
+        self._is_enabled = is_enabled
+
+    def all_tasks(self) -> Sequence["BackgroundTask"]:
+        return [task for job in self._jobs for task in job.all_tasks()]
+
+    def start(self) -> None:
+        for job in self._jobs if self._is_enabled else ():
+            job.start()
+
+    async def close(self) -> None:
+        """Close all jobs, even if one raises."""
+        async with AsyncExitStack() as closing:
+            for job in self._jobs:
+                closing.push_async_callback(job.close)
+
+    def collect(self) -> Iterator[Metric]:
+        return (family for job in self._jobs for family in job.collect())
+
+
+class BackgroundTask(Job):
+    """Alternates `run_pass` and `wait` until it is closed. `name` identifies it in logs and metrics.
+
+    A pass that fails is abandoned, and the next one follows after the usual wait. An AmberioError may be transient. Any
     other exception is a bug, but must not end the task; it is also reported to the event loop's exception handler.
     """
 
-    def __init__(self, name: str, look: Callable[[], Awaitable[object]], rest: Rest, *, waits_first: bool) -> None:
+    def __init__(self, name: str, run_pass: Callable[[], Awaitable[object]], wait: Wait, *, waits_first: bool) -> None:
         self.name = name
-        self._look = look
-        self._rest = rest
+        self.tasks = (self,)
+        self._run_pass = run_pass
+        self._wait = wait
         self._waits_first = waits_first
         self._task: asyncio.Task[None] | None = None
         self._is_closing = False
-        self.looks = 0
+        self.passes = 0
         self.errors = 0
         self.is_due = False
-        """Is a look in progress, or did the last one fail?"""
+        """Is a pass in progress, or did the last one fail?"""
 
     def start(self) -> None:
-        """Start the task, with a rest or a look."""
-        self._task = asyncio.get_running_loop().create_task(self._repeat())
+        """Start the task, unless it has been started or closed."""
+        if self._task is None and not self._is_closing:
+            self._task = asyncio.get_running_loop().create_task(self._repeat())
 
     async def close(self) -> None:
-        """Cancel the current look; if it does not end within CLOSE_S, stop waiting for it."""
+        """Cancel the current pass; if it does not end within CLOSE_S, stop waiting for it."""
+        self._is_closing = True
         if self._task is None:
             return
-        self._is_closing = True
         self._task.cancel()
         _, left = await asyncio.wait((self._task,), timeout=CLOSE_S)
         if left:
-            log.warning("does not end", task=self.name, waited_s=CLOSE_S)
+            log.warning("background task ignores cancellation", task=self.name, waited_s=CLOSE_S)
 
     async def _repeat(self) -> None:
         if self._waits_first:
-            await self._survive(self._rest)
+            await self._survive(self._wait)
         while True:
             self.is_due = True
-            if await self._survive(self._look):
+            if await self._survive(self._run_pass):
                 self.is_due = False
-                self.looks += 1
-            if not await self._survive(self._rest):
-                await asyncio.sleep(FAILED_REST_S)
+                self.passes += 1
+            if not await self._survive(self._wait):
+                await asyncio.sleep(FAILED_WAIT_S)
 
     async def _survive(self, step: Callable[[], Awaitable[object]]) -> bool:
         """Run a step; False if it failed. Only `close` ends this task, never an exception."""
@@ -82,31 +136,21 @@ class BackgroundTask:
             await step()
         except AmberioError as error:
             self.errors += 1
-            log.warning("a look failed", task=self.name, reason=str(error))
+            log.warning("background pass failed", task=self.name, reason=str(error))
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and self._is_closing:
                 raise
             self.errors += 1
-            log.error("a look went wrong", task=self.name, error=repr(error))
+            log.error("unexpected error in a background pass", task=self.name, error=repr(error))
             # Without "task": since Python 3.12, the loop would enter that task's context, which fails from inside it.
-            context = {"message": f"the task {self.name} went wrong", "exception": error}
+            context = {"message": f"unexpected error in the task {self.name}", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
         else:
             return True
         return False
 
 
-class BackgroundMetrics(Collector):
-    """The counters of all background tasks since the start, for Prometheus."""
-
-    def __init__(self, tasks: Sequence[BackgroundTask]) -> None:
-        self._tasks = list(tasks)
-
-    def watch(self, *tasks: BackgroundTask) -> None:
-        """Count these, too."""
-        self._tasks.extend(tasks)
-
-    def collect(self) -> Iterator[Metric]:
-        """The metrics of the background tasks."""
-        yield metrics.BACKGROUND_PASSES.by({(task.name,): task.looks for task in self._tasks})
-        yield metrics.BACKGROUND_ERRORS.by({(task.name,): task.errors for task in self._tasks})
+def task_metrics(tasks: Sequence[BackgroundTask]) -> Iterator[Metric]:
+    """The passes and errors of these tasks since the start."""
+    yield metrics.BACKGROUND_PASSES.by({(task.name,): task.passes for task in tasks})
+    yield metrics.BACKGROUND_ERRORS.by({(task.name,): task.errors for task in tasks})

@@ -108,7 +108,7 @@ async def _serve(settings: Settings) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     with ExitStack() as locks:
-        served = opening.open_files(settings.log.directory or Path(), locks)
+        served = opening.open_files(settings.log.directory or Path(), locks, RealClock())
         marks = (await served.fetch(0, 0)).marks
         try:
             server = await asyncio.start_server(LogServer(served, settings.auth.cluster_secret).serve, host, port)
@@ -122,7 +122,7 @@ async def _serve(settings: Settings) -> None:
 async def _reseed(settings: Settings) -> tuple[int, int]:
     clock, random = RealClock(), RealRandom()
     async with AsyncExitStack() as closing:
-        ordered = opening.open_log(settings, closing.enter_context(ExitStack()))
+        ordered = opening.open_log(settings, closing.enter_context(ExitStack()), clock)
         closing.push_async_callback(ordered.close)
         archive = await open_archive(settings.archive, True, clock, random, RealDisk())
         closing.push_async_callback(archive.close)

@@ -41,6 +41,15 @@ from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
 
 
+class JobSettings(Section, frozen=True):
+    """Background jobs that may be switched off on a node."""
+
+    key_rotation: bool = True
+    """Check the master keys at each start and reload, and finish their rotations."""
+    upload_metrics: bool = True
+    """Count the multipart uploads in progress, for the metrics."""
+
+
 class Settings(Section, frozen=True):
     """The whole configuration, in the order of the reference page."""
 
@@ -65,6 +74,7 @@ class Settings(Section, frozen=True):
     log: LogSettings = LogSettings()
     registry: RegistrySettings = RegistrySettings()
     healing: HealingSettings = HealingSettings()
+    jobs: JobSettings = JobSettings()
     routes: Mapping[str, Address] = msgspec.field(default_factory=dict)
     """Where this node connects to another one, instead of that node's `advertise_addr`."""
     monitoring: MonitoringSettings = MonitoringSettings()

@@ -6,6 +6,7 @@ import resource
 from pathlib import Path
 from typing import Final
 
+from impl.background import BackgroundTask, Job
 from impl.environment import Clock
 
 EVERY_S: Final = 5.0
@@ -24,19 +25,16 @@ def resident_bytes() -> int:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
 
-class FreedMemory:
-    """Gives memory back after peaks, if the C library has malloc_trim. A background task looks and rests for ever."""
+class FreedMemory(Job):
+    """Gives memory back after peaks, if the C library has malloc_trim."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+        self.tasks = (BackgroundTask("freed memory", self.trim, lambda: clock.sleep(self._wait_s), waits_first=True),)
         self._trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
         self._least_bytes = resident_bytes()
         self._wait_s = EVERY_S
 
-    async def rest(self) -> None:
-        await self._clock.sleep(self._wait_s)
-
-    async def look(self) -> None:
+    async def trim(self) -> None:
         """Trim if memory use is far above its minimum."""
         before_bytes = resident_bytes()
         self._least_bytes = min(self._least_bytes, before_bytes)

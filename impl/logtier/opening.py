@@ -6,12 +6,11 @@ from typing import Final
 
 from impl.archive.opening import open_archive
 from impl.config.settings import Settings
-from impl.environment import RealClock, RealDisk, RealRandom
+from impl.environment import Clock, Random, RealDisk
 from impl.errors import ConfigError
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import Log
 from impl.logtier.log.remote import RemoteLog
-from impl.logtier.service import LogService
 from impl.logtier.tier import Surroundings
 from impl.logtier.trace import Trace
 from impl.storage.log.files import RealFiles
@@ -20,7 +19,7 @@ HOT_DIRECTORY: Final = "hot"
 """On a node's first disk."""
 
 
-def open_log(settings: Settings, locks: ExitStack) -> Log:
+def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> Log:
     """The log, which need not be reachable yet. Raises ConfigError."""
     own = settings.log
     if own.backend == "redis":
@@ -30,10 +29,10 @@ def open_log(settings: Settings, locks: ExitStack) -> Log:
     if own.backend == "server":
         assert own.address is not None
         return RemoteLog(own.address.host, own.address.port, settings.auth.cluster_secret, own.timeout_s)
-    return open_files(own.directory or Path(), locks)
+    return open_files(own.directory or Path(), locks, clock)
 
 
-def open_files(directory: Path, locks: ExitStack) -> FileLog:
+def open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
     """The log in a directory, which stays locked until `locks` is closed. Raises ConfigError."""
     files = RealFiles(directory)
     try:
@@ -42,20 +41,19 @@ def open_files(directory: Path, locks: ExitStack) -> FileLog:
         raise ConfigError(f"log.directory is {directory}: another process uses it; stop that first") from None
     except OSError as error:
         raise ConfigError(f"log.directory is {directory}: {error.strerror}; name a writable directory") from None
-    return FileLog(files, RealClock())
+    return FileLog(files, clock)
 
 
-async def open_service(settings: Settings, node_id: str, locks: ExitStack) -> LogService:
-    """The tier of a node, not started yet. Raises ConfigError."""
-    own, clock, random, trace = settings.log, RealClock(), RealRandom(), Trace()
+async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> Surroundings:
+    """What the tier of a node runs on. Raises ConfigError."""
+    own, trace = settings.log, Trace()
     if own.trace_file is not None:
         try:
             trace = Trace(locks.enter_context(RealDisk().open_to_append(own.trace_file)).write, node_id)
         except OSError as error:
             raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
     files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
-    ordered = open_log(settings, locks)
+    ordered = open_log(settings, locks, clock)
     # the node's archivist begins a new archive; to us, an empty directory is one that is not mounted
     archive = await open_archive(settings.archive, True, clock, random, RealDisk())
-    around = Surroundings(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)
-    return LogService(node_id, own, around, settings.limits.object_bytes_max)
+    return Surroundings(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)

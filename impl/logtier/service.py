@@ -8,7 +8,7 @@ import structlog
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.background import BackgroundTask
+from impl.background import BackgroundTask, Job
 from impl.config.tiers import LogSettings
 from impl.errors import NotReady
 from impl.logtier.drill import Drill
@@ -27,8 +27,8 @@ SAMPLES_MAX: Final = 4096
 log = structlog.get_logger(__name__)
 
 
-class LogService:
-    """Its `tasks` must be started, and `close` called; it closes log and archive, too."""
+class LogService(Job):
+    """The log tier of one node. Closing it closes the log and the archive, too."""
 
     def __init__(self, node_id: str, settings: LogSettings, around: Surroundings, object_bytes_max: int) -> None:
         self.tier = tier = Tier(settings, around)
@@ -94,8 +94,7 @@ class LogService:
             await clock.sleep(LOOK_EVERY_S)
 
     async def close(self) -> None:
-        for task in self.tasks:
-            await task.close()
+        await super().close()
         await self.tier.close()
         await self.tier.around.log.close()
         await self.tier.around.archive.close()

@@ -17,7 +17,7 @@ from impl.storage.layout import NEEDS_ARCHIVE
 _TEXT: Final = b"This node was told to evict or to import, so some bodies may be in the archive only.\n"
 
 
-def check(settings: Settings, me: NodeSettings) -> None:
+def check_archive_marker(settings: Settings, me: NodeSettings) -> None:
     """Raises ConfigError if the node needs an archive, and has none."""
     if settings.archive.kind == "none" and (found := [str(file) for file in _markers(me) if file.exists()]):
         raise ConfigError(
@@ -27,7 +27,7 @@ def check(settings: Settings, me: NodeSettings) -> None:
         )
 
 
-def keep(settings: Settings, me: NodeSettings) -> None:
+def write_archive_marker(settings: Settings, me: NodeSettings) -> None:
     """Mark the disks of a node that may evict or import. One that is full or has failed is tried at the next start."""
     if settings.archive.kind != "none" and (settings.archive.evict_above_bytes or settings.init_scan.enabled):
         for file in _markers(me):

@@ -15,7 +15,7 @@ from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
-from impl.server.main import run, serve
+from impl.server.main import node_environment, run, serve
 from impl.server.process import version
 from impl.server.program import PROGRAM, complain
 from impl.server.start import from_cluster, from_file
@@ -173,14 +173,14 @@ def start(
     if init:
         if own.agreed.notice:
             complain(own.agreed.notice)
-        initialise(own.settings, cluster, node_id, may_migrate=not no_migrate)
+        initialise(own.settings, cluster, node_id, node_environment(), may_migrate=not no_migrate)
         what = "initialised" if own.agreed.is_fresh else "was initialised before"
         print(f"{node_id}: cluster {cluster.cluster_id} {what}")
     elif restored:
-        accept_copies(own.settings, cluster, node_id, may_migrate=not no_migrate)
+        accept_copies(own.settings, cluster, node_id, node_environment(), may_migrate=not no_migrate)
         print(f"{node_id}: continues from the restored copy; do the same for every node, then start them")
     elif accepts_settings:
-        accept_settings(own.settings, cluster, node_id)
+        accept_settings(own.settings, cluster, node_id, node_environment())
         print(f"{node_id}: starts with these settings without waiting for all members")
     else:
         raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))

@@ -1,49 +1,56 @@
-"""Runs one node: starts it, builds its services, opens its ports, and serves until asked to stop.
+"""The program that runs one server: logging, signals, the real environment, and the exit code.
 
-If it cannot start (bad configuration, port in use, unknown node, locked data directory), each fault is a line on
-standard error. `command_line.py` has the exit codes.
+If it cannot start (bad configuration, port in use, unknown node, locked data directory), each error is a line on
+standard error.
 """
 
 import asyncio
 import gc
 import os
 import signal
+import ssl
 import sys
 import threading
 from collections.abc import Coroutine
-from contextlib import AsyncExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import structlog
 
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
-from impl.api.http.listener import Listener
-from impl.background import BackgroundTask, every
+from impl.api.admin.relay import RELAY
+from impl.api.monitoring.metrics import ProcessMetrics
+from impl.archive.opening import open_archive
+from impl.background import BackgroundTask, Job, JobGroup, every
+from impl.cluster.secret import Secret
 from impl.config.apis import anonymous_access
 from impl.config.cluster import NodeSettings
-from impl.config.limits import Limits
+from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tls import Certificate
-from impl.environment import Clock, RealClock
+from impl.config.tls import peer_context
+from impl.environment import RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
-from impl.node.cache.importer import no_bucket
-from impl.node.startup.opening import Environment
-from impl.node.startup.running import Running
-from impl.node.startup.start import start_node
-from impl.server import archive_marker, peer_listener
+from impl.node.environment import NodeEnvironment
 from impl.server import logging as logs
-from impl.server.listening import open_further_ports, open_ports
-from impl.server.process import NodeProcess
-from impl.server.receiving import receive
+from impl.server.archive_marker import check_archive_marker, write_archive_marker
+from impl.server.listeners import SocketListeners
 from impl.server.reloading import Reloads
-from impl.server.services import Services
-from impl.server.start import Start, tls_context
+from impl.server.server import Environment, Server, start_server
+from impl.server.start import NodeConfig
 from impl.server.stopping import RESTART, StopSignals, first_of
-from impl.storage.layout import replacement
+from impl.services.jobs.delivery_client import RealDeliveryClient
+from impl.storage.layout import Lock, replacement
+from impl.storage.reserve import RealSpace
+from impl.workers.pool import WorkerPool
 
+if TYPE_CHECKING:
+    from impl.logtier.tier import Surroundings
+
+RELAY_CONCURRENCY = 32
 YOUNG_OBJECTS_MAX = 10_000
 """With Python's 700, each page of a list would start several searches for cycles, which it has none of."""
 
@@ -58,96 +65,113 @@ def run(main: Coroutine[Any, Any, int]) -> int:
         return runner.run(main)
 
 
-async def serve(start: Start, direct: bool = True, may_migrate: bool = True, greeting: str = "") -> int:
-    """Run the node until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
+async def serve(config: NodeConfig, direct: bool = True, may_migrate: bool = True, greeting: str = "") -> int:
+    """Run a server until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
 
-    `greeting` is printed once the node serves. Returns the exit code: 1 if a disk failed; or RESTART.
+    `greeting` is printed once it serves. Returns the exit code: 1 if a disk failed; or RESTART.
     """
-    settings, me, cluster = start.settings, start.me, start.agreed.cluster
+    settings, me = config.settings, config.me
     log = logs.set_up(settings.logging, me.node_id)
-    if start.agreed.notice:
-        log.warning("registry", text=start.agreed.notice)
-    reloads = Reloads(settings, start.reread, log)
-    stop = StopSignals()
+    if config.agreed.notice:
+        log.warning("registry", text=config.agreed.notice)
+    reloads, stop = Reloads(settings, config.reread, log), StopSignals()
     stop.listen(reloads.request)
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
-    keys = KeysFile(settings.s3.credentials_file)
-    reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), keys.take_over, ("s3.credentials_file",))
     _log_anonymous_access(settings, me, log)
-    certificate = None
-    if settings.tls is not None and me.tls_bind_addr is not None:
-        certificate = Certificate(tls_context(settings))
-        reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
-    environment = Environment(
-        receive=partial(receive, settings, me, start.shared), network=peer_listener.network(settings)
-    )
-    archive_marker.check(settings, me)
-    starting = start_node(settings, cluster, me.node_id, log, environment, may_migrate)
-    node = await _unless(stop.leave, _with_remedy(starting, me, log))
-    if node is None:
+    check_archive_marker(settings, me)
+    starting = start_server(config, _environment(config, reloads, stop, direct), may_migrate=may_migrate)
+    server = await _unless(stop.leave, _with_remedy(starting, me, log))
+    if server is None:
         return 0
-    async with AsyncExitStack() as closing:
-        closing.push_async_callback(node.close)
-        archive_marker.keep(settings, me)
-        services = Services(node, keys.ring, NodeProcess(start.shared.configuration, reloads, stop), reloads)
-        closing.push_async_callback(services.close)
-        await services.block.listen()
-        listener, *for_nodes = await open_ports(start, node, services, reloads, direct)
-        await open_further_ports(listener, me, certificate)
-        node.serve_buckets(services.s3.adopt_bucket if settings.s3.enabled else no_bucket, services.s3.end_uploads)
+    node, failed = server.runtime.node, server.runtime.failed
+    try:
+        write_archive_marker(settings, me)
         gc.freeze()  # these objects live as long as the process: the garbage collector can skip them
         gc.set_threshold(YOUNG_OBJECTS_MAX)
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
-            "serving", address=str(me.bind_addr), cluster_id=cluster.cluster_id, incarnation=node.node.incarnation
+            "serving", address=str(me.bind_addr), cluster_id=node.cluster_id, incarnation=node.incarnation
         )
         if greeting:
             print(greeting, flush=True)
-        beside = (*_beside(reloads, keys, RealClock()), *services.tasks)
-        for task in beside:
-            task.start()
-        node.background.watch(*beside, *(each.time_limits for each in (listener, *for_nodes)))
-        await first_of(stop.leave, node.failed)
-        await _leave_service(node, services, listener, stop, reloads.settings.limits, log)
-        for task in beside:  # not earlier: a key revoked during the shutdown must stop working, too
-            await task.close()
-        for other in for_nodes:
-            await other.drain(0)
+        await first_of(stop.leave, failed)
+    finally:
+        await server.shut_down()
     log.info("stopped")
-    return 1 if node.failed.is_set() else RESTART if stop.restarts else 0
+    return 1 if failed.is_set() else RESTART if stop.restarts else 0
 
 
-async def _leave_service(
-    node: Running,
-    services: Services,
-    listener: Listener,
-    stop: StopSignals,
-    limits: Limits,
-    log: structlog.stdlib.BoundLogger,
-) -> None:
-    """Fail the health check while still serving, and then let the requests in progress finish."""
-    services.apis.native.draining = node.liveness.draining = True
-    if not node.failed.is_set() and limits.lame_duck_s:
-        log.info("leaving service", lame_duck_s=limits.lame_duck_s)
-        listener.close_after_responses()
-        await first_of(stop.close, node.failed, timeout_s=limits.lame_duck_s)
-    log.info("draining", drain_s=limits.drain_s)
-    cut, _ = await asyncio.gather(listener.drain(limits.drain_s, stop.cut.is_set), services.drain(limits.drain_s))
-    if cut:
-        log.warning("connections cut", count=cut)
+def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
+    """The clock, randomness, disks and network of this machine. Links to other nodes use `peer_tls`."""
+    clock, random, disk = RealClock(), RealRandom(), RealDisk()
+
+    async def open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "Surroundings":
+        from impl.logtier.opening import open_tier  # late: most nodes have no log
+
+        return await open_tier(settings, node_id, locks, clock, random)
+
+    return NodeEnvironment(
+        clock=clock,
+        random=random,
+        disk=disk,
+        network=RealNetwork(peer_tls),
+        disk_at=lambda directory: disk,
+        space_at=RealSpace,
+        lock=Lock,
+        open_archive=lambda settings, was_there: open_archive(settings, was_there, clock, random, disk),
+        open_log_tier=open_log_tier,
+    )
 
 
-def _beside(reloads: Reloads, keys: KeysFile, clock: Clock) -> tuple[BackgroundTask, ...]:
-    """The background tasks of the process, beside those of the node."""
+def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, direct: bool) -> Environment:
+    settings, limits, directory = config.settings, config.settings.limits, config.me.disks[0].path
+    node = node_environment(_dialling_context(settings))
+    keys = KeysFile(settings.s3.credentials_file)
+    reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), keys.take_over, ("s3.credentials_file",))
 
-    async def follow_keys() -> None:
+    async def watch_keys() -> None:
         await keys.look(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
 
-    memory = FreedMemory(clock)
-    return (
-        BackgroundTask("reloading", reloads.reload, reloads.until_requested, waits_first=True),
-        BackgroundTask("keys", follow_keys, every(clock, LOOKS_EVERY_S), waits_first=True),
-        BackgroundTask("freed memory", memory.look, memory.rest, waits_first=True),
+    watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, LOOKS_EVERY_S), waits_first=True)
+    listeners = SocketListeners(config, reloads, node.clock, node.random, direct=direct)
+    workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
+    relay = _RelayClient(settings)
+    return Environment(
+        node=node,
+        listeners=listeners,
+        access_keys=keys.ring,
+        workers=workers,
+        delivery_client=RealDeliveryClient(),
+        relay=relay.post,
+        audit_directory=settings.audit.directory or directory / "audit",
+        spool_directory=directory,
+        reloads=reloads,
+        stop=stop,
+        host=JobGroup(
+            relay, listeners, workers, reloads, watching_keys, FreedMemory(node.clock), ProcessMetrics(node.clock)
+        ),
     )
+
+
+class _RelayClient(Job):
+    """Posts operations of the admin API to other nodes. It has its own threads, which a silent node may block."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._secret = Secret(settings.auth.cluster_secret)
+        self._tls = _dialling_context(settings)
+        self._threads = ThreadPoolExecutor(RELAY_CONCURRENCY, "relay")
+
+    async def post(self, address: Address, body: bytes) -> bytes:
+        from impl.server.asking import ask  # late: a plain start needs no HTTP client
+
+        post = partial(ask, address, "POST", RELAY, self._secret, self._tls, body)
+        return await asyncio.get_running_loop().run_in_executor(self._threads, post)
+
+    async def close(self) -> None:
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _dialling_context(settings: Settings) -> ssl.SSLContext | None:
+    return None if settings.peer_tls is None else peer_context(settings.peer_tls, is_server=False)
 
 
 def _log_anonymous_access(settings: Settings, me: NodeSettings, log: structlog.stdlib.BoundLogger) -> None:
@@ -159,8 +183,8 @@ def _log_anonymous_access(settings: Settings, me: NodeSettings, log: structlog.s
 
 
 async def _with_remedy(
-    starting: Coroutine[Any, Any, Running], me: NodeSettings, log: structlog.stdlib.BoundLogger
-) -> Running:
+    starting: Coroutine[Any, Any, Server], me: NodeSettings, log: structlog.stdlib.BoundLogger
+) -> Server:
     """Wait until the node has started. If its disks are damaged in an unforeseen way, the error says what to do."""
     try:
         return await starting
@@ -174,7 +198,7 @@ async def _with_remedy(
     raise ConfigError(f"{reason}; {replacement(*(disk.path for disk in me.disks))}")
 
 
-async def _unless(stopped: asyncio.Event, starting: Coroutine[Any, Any, Running]) -> Running | None:
+async def _unless(stopped: asyncio.Event, starting: Coroutine[Any, Any, Server]) -> Server | None:
     """Wait until the node has started, which may take until other nodes have; None if it is asked to stop first."""
     started, stop = asyncio.ensure_future(starting), asyncio.ensure_future(stopped.wait())
     await asyncio.wait((started, stop), return_when=asyncio.FIRST_COMPLETED)

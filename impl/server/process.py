@@ -2,12 +2,11 @@
 
 import platform
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import apsw
 import msgspec
-from prometheus_client import Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 
@@ -20,28 +19,32 @@ from impl.server.stopping import StopSignals
 _URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
 
-class NodeProcess(Collector):
-    """`configuration` is that of the start, without secrets. The public attributes are set as their parts are made."""
+class NodeProcess:
+    """`configuration` is that of the start, without secrets. `problems` are added to the node's report."""
 
-    def __init__(self, configuration: Mapping[str, object], reloads: Reloads, stop: StopSignals) -> None:
+    def __init__(
+        self,
+        configuration: Mapping[str, object],
+        reloads: Reloads,
+        stop: StopSignals,
+        metrics: Collector,
+        in_flight: Callable[[], int],
+        problems: Callable[[], Sequence[str]],
+    ) -> None:
         self._configuration = configuration
         self._reloads = reloads
         self._stop = stop
-        self.collectors: Sequence[Collector] = ()
-        self.in_flight: Callable[[], int] = int
-        self.problems: Callable[[], Sequence[str]] = tuple
-
-    def collect(self) -> Iterator[Metric]:
-        """All metrics of the node."""
-        return (family for collector in self.collectors for family in collector.collect())
+        self._metrics = metrics
+        self._in_flight = in_flight
+        self.problems = problems
 
     def figures(self) -> Figures:
         """The present metrics."""
-        return Figures(self.collect())
+        return Figures(self._metrics.collect())
 
     def other_requests(self) -> int:
         """The requests in progress, without the one that asks."""
-        return max(0, self.in_flight() - 1)
+        return max(0, self._in_flight() - 1)
 
     def diagnostics(self) -> Diagnostics:
         """What goes into a support bundle."""
@@ -53,7 +56,7 @@ class NodeProcess(Collector):
         }
         configuration = msgspec.json.decode(_only_hosts(msgspec.json.encode(self._configuration).decode()))
         log = [_only_hosts(line) for line in recent_lines()]
-        return Diagnostics(versions, configuration, generate_latest(self).decode(), log)
+        return Diagnostics(versions, configuration, generate_latest(self._metrics).decode(), log)
 
     async def reload(self) -> Reloaded:
         """Reload as on SIGHUP."""

@@ -14,9 +14,9 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.background import BackgroundTask, Job
 from impl.config.settings import Settings
 from impl.errors import AmberioError
 from impl.host.control_threads import in_control_thread
@@ -32,7 +32,7 @@ class _Part(Generic[Loaded]):
     apply: Callable[[Loaded], None]
 
 
-class Reloads(Collector):
+class Reloads(Job):
     """The parts that can be reloaded, and the settings that were last loaded.
 
     `reread` reads the configuration again; None if there is no file, and then the settings never change.
@@ -48,6 +48,7 @@ class Reloads(Collector):
         self._started_with = settings
         self._reread = reread
         self._log = log
+        self.tasks = (BackgroundTask("reloading", self.reload, self.until_requested, waits_first=True),)
         self._parts: list[_Part[Any]] = []
         self._covered: set[str] = set()
         self._requested = asyncio.Event()
@@ -70,7 +71,7 @@ class Reloads(Collector):
         self._requested.set()
 
     async def until_requested(self) -> None:
-        """The rest of the background task whose look is `reload`."""
+        """Wait for the next request."""
         await self._requested.wait()
         self._requested.clear()
 

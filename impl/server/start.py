@@ -23,7 +23,7 @@ from impl.protocol.placement import Site
 from impl.server.sharing import Shared, share
 
 
-class Start(msgspec.Struct, frozen=True):
+class NodeConfig(msgspec.Struct, frozen=True):
     """A node to run: its identity, its cluster, and what it sends to joining nodes.
 
     `reread` reads the configuration again; None if there is no file.
@@ -36,13 +36,13 @@ class Start(msgspec.Struct, frozen=True):
     reread: Callable[[], Settings] | None = None
 
 
-def from_file(config: Path, node_id: str | None) -> Start:
+def from_file(config: Path, node_id: str | None) -> NodeConfig:
     """A node with a configuration file."""
     file = config.absolute()
     tree = read_tree(file)
     settings, me = _checked(tree, file, node_id)
     agreed = agree(EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), _wanted(settings))
-    return Start(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
+    return NodeConfig(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
 
 
 def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:
@@ -75,7 +75,7 @@ def from_cluster(
     secret_file: Path | None,
     peer_tls: PeerTlsSettings | None,
     wait_s: float,
-) -> Start:
+) -> NodeConfig:
     """A node that fetches its configuration from another one."""
     from impl.server import joining  # late: a plain start needs no HTTP client
 
@@ -91,7 +91,7 @@ def from_cluster(
         joining.keep(joined, me.disks[0].path)
     if joined.notice:
         agreed = msgspec.structs.replace(agreed, notice=joined.notice)
-    return Start(settings, me, agreed, joined.shared)
+    return NodeConfig(settings, me, agreed, joined.shared)
 
 
 def tls_context(settings: Settings) -> ssl.SSLContext:

@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from impl import background, metrics
-from impl.background import BackgroundMetrics, BackgroundTask
+from impl.background import BackgroundTask, task_metrics
 from impl.errors import InternalError
 from impl.tests.moved import assert_moved
 
@@ -56,8 +57,8 @@ def test_there_is_a_rest_before_each_look_but_perhaps_the_first(waits_first: boo
 def test_a_look_that_fails_is_counted_and_the_next_one_comes() -> None:
     async def story() -> dict[str, float]:
         looking = await kept(Room(InternalError("one"), InternalError("two")), waits_first=False)
-        assert looking.looks >= 1
-        assert_moved(BackgroundMetrics([looking]), metrics.BACKGROUND_ERRORS)
+        assert looking.passes >= 1
+        assert_moved(Mock(collect=lambda: task_metrics([looking])), metrics.BACKGROUND_ERRORS)
         return dict(counted(looking))
 
     assert asyncio.run(story())["amberio_background_errors_total"] == 2
@@ -76,7 +77,7 @@ def test_an_unexpected_error_is_reported_and_does_not_end_the_task(failure: Base
 
 
 def test_a_rest_that_goes_wrong_does_not_end_the_keeping_either(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(background, "FAILED_REST_S", 0.0)
+    monkeypatch.setattr(background, "FAILED_WAIT_S", 0.0)
 
     async def story() -> None:
         room, failures = Room(InternalError("for a while")), [ZeroDivisionError("a bug")]
@@ -121,7 +122,7 @@ def test_a_look_that_does_not_let_itself_be_given_up_does_not_keep_the_node(monk
 
 
 def counted(*tasks: BackgroundTask) -> Iterator[tuple[str, float]]:
-    for family in BackgroundMetrics(tasks).collect():
+    for family in task_metrics(tasks):
         for sample in family.samples:
             assert sample.labels == {"task": "tidying"}
             yield sample.name, sample.value

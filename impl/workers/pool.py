@@ -17,9 +17,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, Protocol, TypeVar
 
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl import background, metrics
 from impl.budget import CappedBudget, Loan
 from impl.client import CLIENT, Client
 from impl.errors import AmberioError, JobLimitExceeded, Overloaded
@@ -53,7 +52,7 @@ class Workers(Protocol):
         """
 
 
-class WorkerPool(Collector):
+class WorkerPool(background.Job):
     """Up to `count` processes, started on demand. An account uses at most half of them, as do all anonymous clients.
 
     A job may use `memory_bytes_max` and `timeout_s`, and waits for a worker for half that time.
@@ -90,7 +89,10 @@ class WorkerPool(Collector):
         value: T = result.unwrap()
         return value
 
-    def close(self) -> None:
+    async def close(self) -> None:
+        self.terminate()
+
+    def terminate(self) -> None:
         """End all workers, and fail their jobs."""
         self._is_closed = True
         for worker in tuple(self._idle):

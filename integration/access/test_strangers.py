@@ -11,24 +11,15 @@ from itertools import product
 from unittest.mock import MagicMock
 from urllib.parse import urlencode
 
+import msgspec
 import pytest
 
-from impl.access.auth import Verifier
-from impl.access.credentials import KeyRing
-from impl.api.admin.api import SECTIONS, admin_routes
-from impl.api.admin.relay import Relay
-from impl.api.internal.authentication import NodesOnly
-from impl.api.internal.membership import MembershipApi
-from impl.api.internal.replica import InternalApi
-from impl.api.native.api import NativeApi
-from impl.api.native.guard import Guard
-from impl.api.s3.api import PATTERN, S3Api
+from impl.api.s3.api import PATTERN
 from impl.api.s3.operations import ROWS
-from impl.cluster.secret import Secret
-from impl.config.apis import NativeSettings, S3Settings
-from impl.config.monitoring import MonitoringSettings
-from impl.environment import RealClock, RealRandom
-from impl.server.services import ClientApis, all_routes
+from impl.config.apis import ConsoleSettings
+from impl.server.main import node_environment
+from impl.server.server import Server
+from impl.server.tests.rig import SETTINGS
 from integration.project.test_documents import ROOT
 from integration.support.closed_nodes import ClosedNodes
 from integration.support.cluster import running
@@ -54,16 +45,9 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
 
 def served() -> Iterator[tuple[str, str]]:
     """A method and a URL for each operation of each API."""
-    node, clock = MagicMock(), RealClock()
-    door = NodesOnly(Secret("integration-secret"), clock, RealRandom())
-    guard = Guard(node, Verifier(KeyRing(), None), clock, NativeSettings(), MonitoringSettings(), node)
-    internal = InternalApi(node, node, door, 2048)
-    membership = MembershipApi("n1", MagicMock(), MagicMock(), MagicMock(), lambda: 0, door)
-    s3 = S3Api(node, S3Settings(), None, clock)
-    for_nodes = (*internal.routes(), *membership.routes(), *Relay(node, node).routes(door))
-    admin = admin_routes([object.__new__(section) for section in SECTIONS], MagicMock())
-    for route in all_routes(node, ClientApis(NativeApi(node), s3, guard, admin), for_nodes, ()):
-        if route.pattern != PATTERN:
+    settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
+    for route in Server(MagicMock(settings=settings), MagicMock(node=node_environment()), MagicMock()).routes:
+        if route.pattern != PATTERN and not route.pattern.startswith("(?:/_)?/"):  # see integration/lakehouse
             below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
             yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)
     yield from s3_served()

@@ -1,28 +1,18 @@
 """The catalog over a node double, without sockets. The account `acme` owns the warehouse `lake`."""
 
 import asyncio
-import atexit
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
-from impl.access.auth import Verifier
 from impl.access.credentials import Identity
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
 from impl.api.iceberg.api import IcebergApi
-from impl.environment import RealRandom
 from impl.protocol.change import NO_CONDITION
 from impl.request_scope import DocumentBudget
-from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.registers import write_bucket
-from impl.services.catalog.files import Objects
-from impl.services.catalog.warehouse import Catalog
-from impl.services.encryption.service import Encryption
-from impl.services.objects.quotas import Quotas
-from impl.services.objects.writers import Writers
 from impl.services.rules.bucket import Bucket
-from impl.workers.pool import WorkerPool
 from tracegen.systems.amberio.features import appends
 
 BOB = Identity("AKIABOB", "bob")
@@ -30,9 +20,6 @@ TABLES = "namespaces/db/tables"
 T = f"{TABLES}/t"
 KEEPING_TWO = {"write.metadata.delete-after-commit.enabled": "true", "write.metadata.previous-versions-max": "2"}
 DOCUMENTS = DocumentBudget(128 * 2**20, wait_s=60)
-WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
-"""Shared by all tests, as a worker takes seconds to import pyiceberg."""
-atexit.register(WORKERS.close)
 
 
 class Reply(NamedTuple):
@@ -45,14 +32,10 @@ class Lake(Iam):
     """A node. With a `peer`, it is another node of that one's cluster."""
 
     def __init__(self, peer: "Lake | None" = None) -> None:
-        super().__init__(BOB)
-        if peer is not None:
-            self.node, self.directory = peer.node, peer.directory
+        super().__init__(BOB, node=peer.node if peer else None)
         vars(self.node)["_pass"] = self._round_trip
-        encryption, quotas = Encryption(self.node, self.directory.keys, RealRandom()), Quotas(self.node, self.clock)
-        objects = Objects(Writers(self.node), encryption, BucketGuard(self.node), quotas, RealRandom())
-        self.catalog = Catalog(objects, self.directory, WORKERS, "us-east-1", is_open=False)
-        self.iceberg = IcebergApi(self.catalog, Verifier(self.directory.ring, None, True, directory=self.directory))
+        self.catalog = self.services.catalog
+        self.iceberg = IcebergApi(self.catalog, self.services.verifier)
 
     async def _round_trip(self) -> None:
         await asyncio.sleep(0)

@@ -16,6 +16,7 @@ from pyiceberg.typedef import Record
 
 from impl.access.tests.policies import S3, allow, deny
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
+from impl.server.tests.rig import WORKERS
 from impl.services.catalog.formats import rewriting
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.scans import Table
@@ -23,7 +24,7 @@ from impl.services.catalog.formats.tables import Change
 from impl.services.catalog.job_files import JobFiles
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
-from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, WORKERS, Lake, T, new, setting, story
+from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T, new, setting, story
 from tracegen.systems.amberio.features.appends import REBASING
 
 pytestmark = pytest.mark.gate

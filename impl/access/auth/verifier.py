@@ -20,7 +20,7 @@ from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
 from impl.access.iam.directory import Directory
 from impl.access.policy_conditions import Signature
-from impl.environment import RealClock
+from impl.environment import Clock
 from impl.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
@@ -87,13 +87,14 @@ class Verifier:
         self,
         keys: KeyRing,
         region: str | None,
+        clock: Clock,
         simple_keys: bool = False,
         signature_v2: bool = True,
         directory: Directory | None = None,
     ) -> None:
         self.directory = directory
         self.keys = keys
-        self.stages = StageTimes(RealClock() if directory is None else directory.clock)
+        self.stages = StageTimes(clock)
         self.region = region
         self._simple_keys = simple_keys
         self._signature_v2 = signature_v2

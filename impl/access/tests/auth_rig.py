@@ -12,6 +12,7 @@ from botocore.credentials import Credentials as BotocoreCredentials
 
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
+from impl.environment import RealClock
 
 KEY = "AKIAIOSFODNN7EXAMPLE"
 SECRET = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
@@ -38,7 +39,7 @@ def at_once(call: Coroutine[Any, Any, T]) -> T:
 
 def verifier(region: str | None = REGION, simple_keys: bool = False) -> Verifier:
     """A verifier with empty caches."""
-    return Verifier(KeyRing(CREDENTIALS), region, simple_keys)
+    return Verifier(KeyRing(CREDENTIALS), region, RealClock(), simple_keys)
 
 
 class Sent(NamedTuple):

@@ -34,6 +34,7 @@ from impl.access.tests.auth_rig import (
     sign_in_header,
     verifier,
 )
+from impl.environment import RealClock
 from impl.s3_errors import (
     AccessDenied,
     AuthorizationHeaderMalformed,
@@ -460,7 +461,7 @@ any_headers = st.dictionaries(known_names | st.binary(max_size=8), header_values
 def test_whatever_arrives_is_refused_properly_or_anonymous(
     path: str, query: str, any_of: dict[bytes, bytes], simple_keys: bool, now_s: float
 ) -> None:
-    by = Verifier(verifier().keys, None, simple_keys)
+    by = Verifier(verifier().keys, None, RealClock(), simple_keys)
     try:
         assert at_once(by.verify("GET", path, query, any_of, now_s)).identity is ANONYMOUS
     except S3Error:
@@ -469,7 +470,7 @@ def test_whatever_arrives_is_refused_properly_or_anonymous(
 
 def test_a_bearer_token_is_its_keys_and_any_other_is_refused() -> None:
     token = "b7Yp0qX1vN8sT4uK2rWz"
-    by = Verifier(KeyRing(Credentials([Credential(ALICE, SECRET, token)])), REGION)
+    by = Verifier(KeyRing(Credentials([Credential(ALICE, SECRET, token)])), REGION, RealClock())
 
     def verified(authorization: bytes) -> Verified:
         return at_once(by.verify("GET", "/", "", {b"authorization": authorization}, NOW_S))
@@ -484,7 +485,7 @@ def test_a_bearer_token_is_its_keys_and_any_other_is_refused() -> None:
 
 def test_a_secret_that_was_replaced_signs_nothing_more_though_its_signing_key_was_cached() -> None:
     ring = KeyRing(Credentials([Credential(ALICE, SECRET)]))
-    by = Verifier(ring, REGION)
+    by = Verifier(ring, REGION, RealClock())
     request = sign_in_header()
     assert request.verified(by=by).identity == ALICE
     ring.replace(Credentials([Credential(ALICE, "another-secret")]))

@@ -9,6 +9,7 @@ import pytest
 from impl.access.auth import AuthKind, Verified, Verifier
 from impl.access.tests.auth_rig import ALICE, KEY, Sent, at_once, verifier
 from impl.access.tests.test_auth_clients import CALLS, KEYS, Call, Wire, client, received
+from impl.environment import RealClock
 from impl.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
@@ -134,7 +135,7 @@ def test_what_cannot_be_read_is_refused(query: str, headers: dict[bytes, bytes],
 
 
 def test_version_2_can_be_switched_off_and_the_error_says_what_to_set() -> None:
-    off = Verifier(verifier().keys, None, signature_v2=False)
+    off = Verifier(verifier().keys, None, RealClock(), signature_v2=False)
     for sent, now_s in (signed(), presigned("get_object")):
         with pytest.raises(
             InvalidRequest, match=r"signature_version='s3v4'.*signature_version s3v4.*signature_v2 = False"

@@ -55,7 +55,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     LogAdmin,
     SharingAdmin,
 )
-"""The classes that declare operations. `impl/server/administration.py` makes one object of each."""
+"""The classes that declare operations. `impl/server/server.py` makes one object of each."""
 
 ENDPOINTS: Final = tuple(each for section in SECTIONS for each in endpoints_of(section))
 

@@ -12,7 +12,6 @@ from typing import Annotated, Final
 
 import msgspec
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.access.arns import account_id
@@ -20,6 +19,7 @@ from impl.access.credentials import Identity
 from impl.access.iam.directory import Directory
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
+from impl.background import Job
 from impl.environment import Clock
 from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
@@ -40,7 +40,7 @@ class NewRateLimit(RateLimit, frozen=True, kw_only=True):
     subject: Annotated[str, msgspec.Meta(pattern=r"^[\w.+@-]{1,128}$")]
 
 
-class LimitsAdmin(Collector):
+class LimitsAdmin(Job):
     """Keeps this node's limiter up to date, and applies it."""
 
     def __init__(self, node: ObjectNode, directory: Directory, relay: Relay, clock: Clock) -> None:
@@ -103,7 +103,7 @@ class LimitsAdmin(Collector):
         """The metrics of rate limits."""
         yield metrics.RATE_LIMITED.of(self._refused)
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """End a read in the background."""
         if self._task is not None:
             self._task.cancel()

@@ -11,6 +11,7 @@ from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
 from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport
 from impl.api.internal.membership import Drainable
+from impl.background import Job
 from impl.config.settings import Settings
 from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument
@@ -46,7 +47,7 @@ class Restart(OfNode, frozen=True):
 
 
 class Process(Protocol):
-    """The process that runs a node (`impl/server/administration.py`)."""
+    """The process that runs a node (`impl/server/process.py`)."""
 
     def figures(self) -> Figures: ...
     def other_requests(self) -> int: ...
@@ -56,7 +57,7 @@ class Process(Protocol):
     def restart(self) -> None: ...
 
 
-class NodesAdmin:
+class NodesAdmin(Job):
     """The operations, on this node."""
 
     def __init__(
@@ -126,7 +127,7 @@ class NodesAdmin:
         """A node's versions, metrics, last log lines, and configuration without secrets."""
         return self._process.diagnostics()
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """End a pass of healing."""
         if self._task is not None:
             self._task.cancel()

@@ -10,6 +10,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
+from impl.background import Job
 from impl.config.monitoring import TraceSettings
 from impl.environment import Clock
 from impl.errors import InvalidArgument, NeverWritten, PeerError
@@ -40,7 +41,7 @@ class Verification(msgspec.Struct):
     verdict: Verdict | None = None
 
 
-class TracesAdmin:
+class TracesAdmin(Job):
     """Serves this node's trace files, and runs one verification at a time. `flush` writes out buffered events."""
 
     def __init__(self, settings: TraceSettings, flush: Callable[[], None], relay: Relay, clock: Clock) -> None:
@@ -76,7 +77,7 @@ class TracesAdmin:
         return await asyncio.to_thread(read_piece, self._directory(asked) / asked.name, asked.offset)
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
-    async def start(self, asked: NewVerification) -> Verification:
+    async def start_verification(self, asked: NewVerification) -> Verification:
         """Have a node replay the cluster's recent traces against the specification, unless it is doing so."""
         if self._verification.stage is None:
             self._verification, self._report = Verification("starting"), ""
@@ -99,7 +100,7 @@ class TracesAdmin:
         """A piece of any node's trace (`TraceSource`)."""
         return await self._relay.call(self.piece, OfTrace(name.partition(".")[0], name, offset))
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """End a verification."""
         if self._task is not None:
             self._task.cancel()

@@ -5,21 +5,19 @@ from inspect import isfunction
 from typing import Final
 from urllib.parse import unquote
 
-import msgspec
-
 from impl.access.auth import Verifier
 from impl.access.authorizer import check_owner
-from impl.access.denials import Denied
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
+from impl.api.iceberg.errors import error_response
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
 from impl.api.iceberg.operations.call import Call, Row, matched
 from impl.api.native.guard import owners_expected
 from impl.api.native.input_policy import OWNER_EXPECTED
-from impl.errors import AmberioError, NoSuchRoute, OutcomeUnknown
+from impl.errors import AmberioError, NoSuchRoute
 from impl.request_scope import reserve_decoded
-from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile
+from impl.services.catalog.errors import NoSuchFile
 from impl.services.catalog.files import SCHEME
 from impl.services.catalog.policies import S3_ACTION
 from impl.services.catalog.store import KEY_LIFETIME_MS
@@ -115,21 +113,3 @@ def _route(request: Request, path: list[str]) -> tuple[Row, str, dict[str, str]]
             if row.method == request.method and (segments := matched(row.url, rest)) is not None:
                 return row, warehouse, segments
     raise NoSuchRoute(f"the catalog has no {request.method} {request.path[:200]}; /v1/config lists what it has")
-
-
-class _Error(msgspec.Struct, frozen=True):
-    message: str
-    type: str
-    code: int
-
-
-def error_response(error: AmberioError) -> Response:
-    """The answer for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
-    if isinstance(error, OutcomeUnknown):
-        return json_response(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
-    by_status = {400: CatalogError.type, 403: Forbidden.type, 503: "ServiceUnavailableException"}
-    type = error.type if isinstance(error, CatalogError) else by_status.get(error.status, error.code)
-    headers = error.headers if isinstance(error, Denied) else ()
-    if error.retry_after_s is not None:
-        headers += (("Retry-After", str(error.retry_after_s)),)
-    return json_response(error.status, {"error": _Error(str(error), type, error.status)}, headers)

@@ -8,6 +8,7 @@ one minute. So a recorded request cannot be replayed, here or on another node, a
 import hashlib
 import hmac
 from collections import deque
+from functools import cached_property
 from typing import Final, Protocol
 
 import msgspec
@@ -43,9 +44,12 @@ class NodesOnly:
         self._secret = secret
         self._clock = clock
         self._random = random
-        self._key = (random.token() + random.token()).encode()
         self._spent: set[str] = set()
         self._spent_at: deque[tuple[float, str]] = deque()
+
+    @cached_property
+    def _key(self) -> bytes:
+        return (self._random.token() + self._random.token()).encode()
 
     def guarded(self, handle: Handler) -> Handler:
         """Wraps `handle`: it runs only if the caller has proved the secret, and the body matches the proof."""

@@ -22,6 +22,7 @@ from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
+from impl.background import BackgroundTask, Job, every
 from impl.environment import Clock
 from impl.host.freed_memory import resident_bytes
 
@@ -116,11 +117,12 @@ class HttpMetrics(Collector):
             yield metrics.HTTP_CONNECTIONS.of(open_connections)
 
 
-class ProcessMetrics(Collector):
+class ProcessMetrics(Job):
     """Memory, CPU and files of this process, and the delay of its event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self.tasks = (BackgroundTask("loop delay", self.measure_delay, every(clock, 0), waits_first=False),)
         self._started_s = clock.now_ms() / 1000
         self._delays = metrics.LOOP_DELAY_SECONDS.series()
 

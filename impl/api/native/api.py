@@ -122,13 +122,13 @@ class NativeApi:
     def __init__(
         self,
         node: ObjectNode,
-        encryption: Encryption | None = None,
-        writers: Writers | None = None,
-        quotas: Quotas | None = None,
+        encryption: Encryption,
+        writers: Writers,
+        quotas: Quotas,
     ) -> None:
         self._quotas = quotas
-        self.writers = writers or Writers(node)
-        self.encryption = encryption or Encryption.without_keys(node)
+        self.writers = writers
+        self.encryption = encryption
         self._node = node
         self.draining = False
 
@@ -189,7 +189,7 @@ class NativeApi:
     async def _admitted(self, request: Request, path: str) -> bytes | BodySource:
         """The body to store. The guard has checked the quota for one whose length is known."""
         body = request.body
-        if self._quotas is None or isinstance(body, bytes) or body.size_bytes is not None:
+        if isinstance(body, bytes) or body.size_bytes is not None:
             return body
         return await self._quotas.admit(request.bucket, path, body)
 

@@ -67,9 +67,9 @@ class Guard:
         monitoring: MonitoringSettings,
         buckets: BucketGuard,
         *,
-        quotas: Quotas | None = None,
+        quotas: Quotas,
     ) -> None:
-        self._quotas = quotas or Quotas(node, clock)
+        self._quotas = quotas
         self._buckets = buckets
         self._node = node
         self.verifier = verifier

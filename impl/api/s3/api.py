@@ -11,7 +11,6 @@ from urllib.parse import unquote
 import structlog
 
 from impl.access.auth import Verified, Verifier
-from impl.access.credentials import KeyRing
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Response, error_response
 from impl.api.http.late_documents import check_again_at_end
@@ -67,30 +66,27 @@ log = structlog.get_logger(__name__)
 class S3Api:
     """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set.
 
-    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets. Select needs
-    `workers`.
+    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets.
     """
 
     def __init__(
         self,
         node: ObjectNode,
         settings: S3Settings,
-        verifier: Verifier | None,
+        verifier: Verifier,
         clock: Clock,
         *,
-        iam: Handler | None = None,
-        encryption: Encryption | None = None,
-        writers: Writers | None = None,
-        quotas: Quotas | None = None,
-        workers: Workers | None = None,
+        iam: Handler,
+        encryption: Encryption,
+        writers: Writers,
+        quotas: Quotas,
+        workers: Workers,
     ) -> None:
         self._node = node
         self._iam = iam
         self._settings = settings
         self._clock = clock
-        self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
-        writers = writers or Writers(node, settings.rules)
-        quotas = quotas or Quotas(node, clock)
+        self._verifier = verifier
         self._buckets = Buckets(
             node,
             clock,
@@ -103,7 +99,7 @@ class S3Api:
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self._access = Access(node, self._buckets, settings.anonymous)
-        self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
+        self._keys = ObjectKeys(encryption, settings.customer_keys_without_tls)
         self._logs = AccessLogs(self._buckets, self._keys.encryption, clock)
         self.upload_meter = UploadMeter()
         self._handlers = Handlers(
@@ -208,7 +204,7 @@ class S3Api:
             return await self._websites.answer(request, site)
         about = self._target_of(request)
         arguments = query_arguments(request.query)
-        if about.bucket is None and self._iam is not None and (request.method == "POST" or "Action" in arguments):
+        if about.bucket is None and (request.method == "POST" or "Action" in arguments):
             return await self._iam(request)
         headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)

@@ -48,7 +48,7 @@ class Handlers:
         keys: ObjectKeys,
         *,
         meter: UploadMeter,
-        workers: Workers | None,
+        workers: Workers,
     ) -> None:
         self.buckets = BucketOperations(buckets)
         self.configuration = Configuration(node, buckets, clock)

@@ -5,18 +5,14 @@ from collections.abc import Mapping
 
 import msgspec
 
-from impl.access.auth import Verifier
-from impl.access.credentials import Credential, Credentials, Identity, KeyRing
+from impl.access.credentials import Credential, Credentials, Identity
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.http.routes import HotRoutes
-from impl.api.native.api import NativeApi
-from impl.api.native.guard import Guard
-from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
-from impl.config.apis import NativeSettings, S3Settings
-from impl.config.monitoring import MonitoringSettings
+from impl.config.apis import NativeSettings
 from impl.environment import RealClock
+from impl.server.tests.rig import services_over
 
 ACCOUNTS = ("alice", "bob", "carol")
 ROOT = "root"
@@ -46,12 +42,9 @@ class Faces:
 
     def __init__(self, native_anonymous: bool = False) -> None:
         node = NodeDouble()
-        clock = _NodeClock(node)
-        verifier = Verifier(KeyRing(KEYS), None)
-        self._s3 = S3Api(node, S3Settings(), verifier, clock)
-        native = NativeSettings(anonymous=native_anonymous)
-        guard = Guard(node, verifier, clock, native, MonitoringSettings(), self._s3.bucket_guard)
-        self._native = HotRoutes(guard.guarded(NativeApi(node).routes()))
+        services = services_over(node, KEYS, _NodeClock(node), native=NativeSettings(anonymous=native_anonymous))
+        self._s3 = services.s3
+        self._native = HotRoutes(services.routes())
         self.node = node
 
     async def request(

@@ -21,6 +21,7 @@ from impl.api.tests.double import NodeDouble
 from impl.config.limits import HttpLimits
 from impl.environment import RealClock
 from impl.request_scope import DocumentBudget
+from impl.server.tests.rig import services_over
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 
 both_ways = pytest.mark.parametrize("way", ["direct", "tornado"])
@@ -133,7 +134,7 @@ async def serving(
     `operation`, if given, answers every GET and PUT instead of the node's API. With `tls`, its port is one for TLS.
     """
     node, clock = NodeDouble(), TestClock()
-    api, metrics = NativeApi(node), HttpMetrics()
+    api, metrics = services_over(node).native, HttpMetrics()
     routes = (*api.routes(), metrics_route((metrics, ProcessMetrics(RealClock()))))
     if operation is not None:
         routes = (Route("/.*", {"GET": operation, "PUT": operation}, hot_prefix="/"),)

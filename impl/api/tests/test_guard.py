@@ -10,21 +10,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.access.auth import Verifier
-from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.monitoring.metrics import metrics_route
-from impl.api.native.api import PREFIX, NativeApi
-from impl.api.native.guard import Guard
+from impl.api.native.api import PREFIX
 from impl.api.native.rights import BLOBS
-from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
-from impl.config.apis import NativeSettings, S3Settings
+from impl.config.apis import NativeSettings
 from impl.config.monitoring import MonitoringSettings
-from impl.environment import RealClock
+from impl.server.tests.rig import services_over
 from impl.services.rules import bucket as registers
 
 CASES = (("GET", "s3:GetObject"), ("HEAD", "s3:GetObject"), ("PUT", "s3:PutObject"), ("DELETE", "s3:DeleteObject"))
@@ -152,11 +148,9 @@ def test_a_write_id_belongs_to_the_account_that_sends_it() -> None:
 def test_access_to_monitoring_depends_on_its_own_setting_and_not_on_that_of_the_native_api(
     opened: tuple[Literal["healthz", "metrics"], ...],
 ) -> None:
-    node, verifier = NodeDouble(), Verifier(KeyRing(KEYS), None)
-    buckets = S3Api(node, S3Settings(), verifier, RealClock()).bucket_guard
     for native in (NativeSettings(), NativeSettings(anonymous=True)):
-        guard = Guard(node, verifier, RealClock(), native, MonitoringSettings(opened), buckets)
-        routes = guard.guarded((*NativeApi(node).routes(), metrics_route(())))
+        services = services_over(NodeDouble(), KEYS, native=native, monitoring=MonitoringSettings(opened))
+        routes = services.routes([metrics_route(())])
         for name, path in (("healthz", f"{PREFIX}/healthz"), ("metrics", "/_metrics")):
             (operation,) = (route.operations["GET"] for route in routes if route.pattern == path)
             response = asyncio.run(respond_to(Request("GET", path, "", {}, "r"), operation))

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.tests.double import NodeDouble, Written
+from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.protocol.change import NO_CONDITION
@@ -28,7 +29,7 @@ class Fated(NodeDouble):
 
     def __init__(self) -> None:
         super().__init__()
-        self.writers = Writers(self)
+        self.writers = Writers(self, RuleSettings())
         self.late: list[Callable[[], Awaitable[None]]] = []
         self.made: list[int] = []
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from impl.background import BackgroundTask, Rest, every
+from impl.background import BackgroundTask, Wait, every
 from impl.bodies import shard
 from impl.cluster import wire
 from impl.errors import DigestMismatch, NotReady
@@ -57,7 +57,7 @@ class ShardScrubber(Scrubber):
 class Striping:
     """All of one node's work with stripes."""
 
-    def __init__(self, common: Common, serving: Serving, grace_s: Callable[[], float], rest: Rest) -> None:
+    def __init__(self, common: Common, serving: Serving, grace_s: Callable[[], float], rest: Wait) -> None:
         """Shards are collected as parts are: after the grace period `grace_s`, with `rest` between passes."""
         topology, store, tracer, clock = common.topology, common.store, common.tracer, common.clock
         epochs, liveness, healing = common.record.epochs, common.liveness, common.settings.healing

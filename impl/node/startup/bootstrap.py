@@ -97,7 +97,7 @@ class Uninitialised:
         self.topology = topology = topology_of(identity, self.epochs)
         node_id, dialled_at = identity.node_id, self._addresses()
         marks = Marks(node_id, dialled_at, store, clock)
-        liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
+        self.liveness = liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,
             Secret(settings.auth.cluster_secret),

@@ -1,27 +1,25 @@
 """Opens what a node needs before anything else: clock, network, disks, and its trace, completed after a crash."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final
 
 import structlog
 
-from impl.archive.interface import Archive
-from impl.archive.opening import open_archive
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.registry.embedded import Cluster
 from impl.config.agreed import agreed_values
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
-from impl.config.tiers import ArchiveSettings
-from impl.environment import Clock, Disk, Network, Random, RealClock, RealDisk, RealNetwork, RealRandom
+from impl.environment import Disk
 from impl.errors import ConfigError, Damaged
 from impl.model import slot_of
 from impl.node.coordinator.rounds import Rounds
+from impl.node.environment import NodeEnvironment
 from impl.node.membership.record import Record
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.settings_record import SettingsRecord
@@ -29,15 +27,11 @@ from impl.protocol.membership import Membership
 from impl.storage import engines
 from impl.storage.disks import join
 from impl.storage.interface import Store
-from impl.storage.layout import Lock
 from impl.storage.membership import Configured
 from impl.storage.memory import Budget, MemoryDisk
-from impl.storage.reserve import RealSpace, Reserve, Room, Space
+from impl.storage.reserve import Reserve, Room
 from impl.storage.store import RegisterStore
 from impl.trace import FileTrace, NoTrace, Tracer, complete
-
-if TYPE_CHECKING:
-    from impl.logtier.service import LogService
 
 AT_ONCE_S: Final = 0.1
 COMPARE_S: Final = 1.0
@@ -46,60 +40,7 @@ links from them. The nodes that it needs for a quorum answer sooner, or it could
 
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
-OpenArchive = Callable[[ArchiveSettings, bool], Awaitable[Archive]]
-OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogService"]]
-
-
-class Release(Protocol):
-    """A lock that is held."""
-
-    def release(self) -> None: ...
-
-
-class Environment:
-    """The node's interfaces to the outside world: the real ones, unless a simulator passes its own.
-
-    `lock` locks a data directory. `archive` opens the archive of the given settings; its flag says whether that archive
-    has answered before. `log_tier` opens that of a node, and adds its locks to the stack. `receive` is a context in
-    which other nodes can reach an uninitialised node. `is_new` is the caller's assurance that the disks were never used
-    (bootstrap.py).
-    """
-
-    def __init__(
-        self,
-        *,
-        clock: Clock | None = None,
-        random: Random | None = None,
-        disk: Disk | None = None,
-        network: Network | None = None,
-        lock: Callable[[Path], Release] = Lock,
-        archive: OpenArchive | None = None,
-        log_tier: OpenLogTier | None = None,
-        disk_at: Callable[[Path], Disk] | None = None,
-        space_at: Callable[[Path], Space] = RealSpace,
-        receive: Receive = nullcontext,
-        is_new: bool = False,
-    ) -> None:
-        self.receive = receive
-        self.is_new = is_new
-        self.clock = clock or RealClock()
-        self.random = random or RealRandom()
-        self.disk = usual = disk or RealDisk()
-        self.disk_at = disk_at or (lambda directory: usual)
-        self.space_at = space_at
-        self.network = network or RealNetwork()
-        self.lock = lock
-        self.archive = archive or self._open_archive
-        self.log_tier = log_tier or _open_log_tier
-
-    async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
-        return await open_archive(settings, was_there, self.clock, self.random, self.disk)
-
-
-async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogService":
-    from impl.logtier.opening import open_service  # late: most nodes have no log
-
-    return await open_service(settings, node_id, locks)
+"""Makes a context in which other nodes can reach an uninitialised node."""
 
 
 @dataclass(frozen=True)
@@ -123,8 +64,9 @@ class _Start:
     settings: Settings
     cluster: Cluster
     node_id: str
-    environment: Environment
+    environment: NodeEnvironment
     may_migrate: bool = True
+    receive: Receive = nullcontext
 
     @property
     def me(self) -> NodeSettings:
@@ -155,15 +97,15 @@ async def open_node(
     settings: Settings,
     cluster: Cluster,
     node_id: str,
-    log: structlog.stdlib.BoundLogger,
-    environment: Environment,
+    environment: NodeEnvironment,
+    receive: Receive,
     may_migrate: bool,
 ) -> Opened:
     """Open the disks of a node and complete its last trace; on an error, everything is closed again.
 
     Raises ConfigError if a disk cannot be used, DiskFull.
     """
-    start = _Start(settings, cluster, node_id, environment, may_migrate)
+    start = _Start(settings, cluster, node_id, environment, may_migrate, receive)
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
@@ -174,7 +116,7 @@ async def open_node(
             raise ConfigError(reason)
         start.agreed.confirm()
         store, directories = disks.store, disks.directories
-        tracer = _open_trace(start, store, log)
+        tracer = _open_trace(start, store)
         undo.callback(tracer.abandon)
         for each, reserve in zip(disks.each, reserves, strict=True):
             each.reserve = reserve
@@ -283,7 +225,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         uninitialised.open()
         if not await uninitialised.has_compared(AT_ONCE_S) or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
-            async with start.environment.receive(uninitialised):
+            async with start.receive(uninitialised):
                 await uninitialised.has_compared(COMPARE_S)
                 await uninitialised.agree_on_settings()
         if uninitialised.not_restored:
@@ -322,7 +264,7 @@ async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
         begin_first_disk_generation(disks.store, start.node_id)
         return ()
     uninitialised = _uninitialised(start, disks.store)
-    async with start.environment.receive(uninitialised):
+    async with start.receive(uninitialised):
         try:
             uninitialised.open()
             disk_generations = await uninitialised.reported_disk_generations()
@@ -354,11 +296,11 @@ def initialise(
     settings: Settings,
     cluster: Cluster,
     node_id: str,
-    environment: Environment | None = None,
+    environment: NodeEnvironment,
     may_migrate: bool = True,
 ) -> None:
     """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
-    start = _Start(settings, cluster, node_id, environment or Environment(), may_migrate)
+    start = _Start(settings, cluster, node_id, environment, may_migrate)
     if not start.is_durable:
         raise ConfigError(
             f"storage.engine is {settings.storage.engine}, which cannot record that it is new: start all nodes "
@@ -372,10 +314,10 @@ def initialise(
 
 
 def accept_copies(
-    settings: Settings, cluster: Cluster, node_id: str, environment: Environment | None = None, may_migrate: bool = True
+    settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment, may_migrate: bool = True
 ) -> None:
     """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
-    start = _Start(settings, cluster, node_id, environment or Environment(), may_migrate)
+    start = _Start(settings, cluster, node_id, environment, may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store
@@ -384,14 +326,14 @@ def accept_copies(
         store.be_restored(store.disk_generation + 1)
 
 
-def accept_settings(settings: Settings, cluster: Cluster, node_id: str) -> None:
+def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment) -> None:
     """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
-    start = _Start(settings, cluster, node_id, Environment())
+    start = _Start(settings, cluster, node_id, environment)
     with _lock(start):
         start.agreed.confirm()
 
 
-def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) -> Tracer:
+def _open_trace(start: _Start, store: Store) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
     settings, node_id, environment = start.settings, start.node_id, start.environment
     if not settings.trace.enabled:

@@ -8,13 +8,14 @@ from typing import Protocol
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl.background import BackgroundMetrics, BackgroundTask
+from impl.background import BackgroundTask, Job
 from impl.cluster.listener import Upgraded
 from impl.cluster.serving import PeerServer
 from impl.node.cache.importer import OnBucket
 from impl.node.cache.tiering import Tiering
 from impl.node.in_use import InUse
 from impl.node.local import Local
+from impl.node.logged import LoggedNode
 from impl.node.maintenance.garbage_collector import EndUploads, GarbageCollector
 from impl.node.maintenance.healer import Healer
 from impl.node.membership.moves import Moves
@@ -28,16 +29,7 @@ class Closes(Protocol):
     async def close(self) -> None: ...
 
 
-class Jobs(Closes, Protocol):
-    """Background work of an API, which uses the node, and its metrics."""
-
-    @property
-    def tasks(self) -> Sequence[BackgroundTask]: ...
-
-    def collect(self) -> Iterable[Metric]: ...
-
-
-class Running:
+class NodeRuntime(Job):
     """A running node. `failed` is set when its disk has failed, and it must stop."""
 
     def __init__(
@@ -53,7 +45,7 @@ class Running:
         tasks: Sequence[Closes],
         in_use: InUse,
         collectors: Sequence[Collector],
-        background: BackgroundMetrics,
+        background: Sequence[BackgroundTask],
         locks: ExitStack,
     ) -> None:
         self.node = node
@@ -64,8 +56,8 @@ class Running:
         self.replica = Local(common.store, common.parts)
         self.flush: Callable[[], None] = common.tracer.flush
         self.in_use = in_use
-        self.collectors: tuple[Collector, ...] = (*collectors, background)
-        self.background = background
+        self.collectors: tuple[Collector, ...] = tuple(collectors)
+        self.tasks = background
         self.failed = common.store.failed
         self._tracer = common.tracer
         self._store = common.store
@@ -76,7 +68,7 @@ class Running:
         self._garbage_collector = garbage_collector
         self._tasks = tasks
         self._locks = locks
-        self._jobs: list[Jobs] = []
+        self.log_tier = node.log if isinstance(node, LoggedNode) else None
 
     def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
         """Take over a connection on which another node wants a link (impl/cluster/listener.py)."""
@@ -84,8 +76,8 @@ class Running:
 
     async def close(self) -> None:
         """Close all links, finish pending disk writes, end the trace, and release the directories."""
-        for jobs in reversed(self._jobs):
-            await jobs.close()
+        if self.log_tier:
+            await self.log_tier.close()
         self._server.close()
         for task in self._tasks:
             await task.close()
@@ -106,13 +98,13 @@ class Running:
         if self.tiering is not None:
             self.tiering.importer.start(on_bucket)
 
-    def run(self, jobs: Jobs) -> None:
-        """Start jobs, and count them among the node's. They are closed first, while the node still works."""
-        self._jobs.append(jobs)
-        self.collectors += (jobs,)
-        self.background.watch(*jobs.tasks)
-        for task in jobs.tasks:
-            task.start()
+    def start(self) -> None:
+        if self.log_tier:
+            self.log_tier.start()
+
+    def collect(self) -> Iterable[Metric]:
+        for each in (*self.collectors, *filter(None, [self.log_tier])):
+            yield from each.collect()
 
     def abandon(self) -> None:
         """Drop all files without writing anything more, as a kill does; for a simulator."""

@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-import structlog
 from prometheus_client.registry import Collector
 
-from impl.background import BackgroundMetrics, BackgroundTask, Rest, every
+from impl.background import BackgroundTask, Wait, every
 from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.metrics import LinkMetrics
@@ -32,6 +31,7 @@ from impl.node.cache.tier import Tier
 from impl.node.cache.tiering import Exchange, Tiering
 from impl.node.cache.write_back import WriteBackScheduler
 from impl.node.coordinator.read_repair import ReadRepair
+from impl.node.environment import NodeEnvironment
 from impl.node.erasure.wiring import Striping
 from impl.node.in_use import InUse
 from impl.node.logged import LoggedNode
@@ -46,10 +46,10 @@ from impl.node.quorums import Quorums
 from impl.node.replica.deletions import EVERY_S as AGREE_EVERY_S
 from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.records import Records
-from impl.node.startup.opening import Environment, open_node
+from impl.node.startup.opening import Receive, open_node
 from impl.node.startup.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.startup.rejoiner import Rejoiner
-from impl.node.startup.running import Running
+from impl.node.startup.running import NodeRuntime
 from impl.node.startup.uploaded_parts import fetch_uploaded
 from impl.node.startup.wiring import Common, Serving, build, gather
 from impl.node.status import Status
@@ -74,16 +74,15 @@ async def start_node(
     settings: Settings,
     cluster: Cluster,
     node_id: str,
-    log: structlog.stdlib.BoundLogger,
-    environment: Environment | None = None,
-    may_migrate: bool = True,
-) -> Running:
+    environment: NodeEnvironment,
+    receive: Receive,
+    may_migrate: bool,
+) -> NodeRuntime:
     """Start one node, which dials the others in the background. Data of an older format is migrated if `may_migrate`.
 
     Raises ConfigError if its disk cannot be used, DiskFull.
     """
-    environment = environment or Environment()
-    opened = await open_node(settings, cluster, node_id, log, environment, may_migrate)
+    opened = await open_node(settings, cluster, node_id, environment, receive, may_migrate)
     identity = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id, agreed_values(settings))
     epochs = opened.record.epochs
     common = gather(settings, topology_of(identity, epochs), opened, environment)
@@ -122,7 +121,7 @@ async def start_node(
     tasks = (recovering, rejoining, marking, seeing_room, *maintenance.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
     collectors = _collectors(common, serving, maintenance, tiering)
-    running = Running(
+    return NodeRuntime(
         common,
         node,
         server,
@@ -133,12 +132,9 @@ async def start_node(
         tasks=(moves, striping, *tasks, maintenance.repair, serving.leases, serving.replica),
         in_use=in_use,
         collectors=(rejoiner, recoverer, quorums, opened.room, in_use, moves, striping.totals, *collectors),
-        background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks, *striping.tasks)),
+        background=(*tasks, *of_archive, *moves.tasks, *striping.tasks),
         locks=opened.locks,
     )
-    if isinstance(node, LoggedNode):
-        running.run(node.log)
-    return running
 
 
 async def _node(common: Common, serving: Serving, tiering: Tiering | None, status: Status, locks: ExitStack) -> Node:
@@ -148,7 +144,10 @@ async def _node(common: Common, serving: Serving, tiering: Tiering | None, statu
         common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=common.environment.random
     )
     if isinstance(node, LoggedNode):
-        node.log = await common.environment.log_tier(common.settings, node.node_id, locks)
+        from impl.logtier.service import LogService
+
+        around = await common.environment.open_log_tier(common.settings, node.node_id, locks)
+        node.log = LogService(node.node_id, common.settings.log, around, common.settings.limits.object_bytes_max)
         node.log.shipper.time = node.quorum_time
     return node
 
@@ -208,7 +207,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     if not was_there and (store.behind or not topology.is_serving):  # only a founding node begins an archive
         await store.remember(key_of(wanted), 1)
         was_there = True
-    tier = Tier(await common.environment.archive(wanted, was_there), wanted)
+    tier = Tier(await common.environment.open_archive(wanted, was_there), wanted)
     reach = Reach(tier, store, was_there)
     fetcher = Fetcher(tier, store, parts, reach)
     shipper = Shipper(
@@ -272,7 +271,7 @@ class _Maintenance:
     gc: GarbageCollector
     scrubber: Scrubber
     row_scrubber: RowScrubber
-    until_collection: Rest
+    until_collection: Wait
     tasks: Sequence[BackgroundTask]
 
 

@@ -18,6 +18,7 @@ from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
 from impl.node.coordinator.rounds import Rounds
 from impl.node.coordinator.uploads import Uploads
+from impl.node.environment import NodeEnvironment
 from impl.node.limits import Memory, Timing
 from impl.node.membership.addresses import addresses
 from impl.node.membership.record import Record
@@ -25,7 +26,7 @@ from impl.node.node import Requests
 from impl.node.replica.grants import Grants
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
-from impl.node.startup.opening import Environment, Opened
+from impl.node.startup.opening import Opened
 from impl.node.topology import Topology
 from impl.protocol.rejoining import may_count
 from impl.storage.interface import Store
@@ -42,7 +43,7 @@ class Common:
     settings: Settings
     topology: Topology
     timing: Timing
-    environment: Environment
+    environment: NodeEnvironment
     store: Store
     parts: PartStore
     shards: ShardStore
@@ -61,7 +62,7 @@ class Common:
         return self.endpoint.liveness
 
 
-def gather(settings: Settings, topology: Topology, opened: Opened, environment: Environment) -> Common:
+def gather(settings: Settings, topology: Topology, opened: Opened, environment: NodeEnvironment) -> Common:
     node_id = topology.node_id
     dialled_at = addresses(settings, opened.record.epochs.current, topology.others)
     marks = Marks(node_id, dialled_at, opened.store, environment.clock, partial(may_count, topology.groups, node_id))

@@ -17,10 +17,10 @@ import apsw
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.environment import make_directory_durably
+from impl.background import BackgroundTask, Job, every
+from impl.environment import Clock, make_directory_durably
 from impl.errors import DiskFailed
 
 Kind = Literal["change", "denial", "object"]
@@ -30,6 +30,8 @@ WAITING_MAX: Final = 20_000
 """Events of one kind that wait for the disk; further ones are counted as lost."""
 WAIT_S: Final = 2.0
 """How long an answer waits for its event to be on disk."""
+FLUSH_EVERY_S: Final = 1.0
+"""How often the events are written that no response waits for."""
 PAGE_MAX: Final = 1000
 _SOURCE: Final = "json_extract(json, '$.account', '$.operation')"
 _SCHEMA: Final = f"""
@@ -101,11 +103,12 @@ def newest(events: Sequence[AuditEvent], limit: int) -> list[AuditEvent]:
     return sorted(set(events), key=lambda event: event.id, reverse=True)[:limit]
 
 
-class AuditLog(Collector):
-    """Records and finds events. The database is made when the first one is written."""
+class AuditLog(Job):
+    """Records and finds events. The database is created with the first one; in memory if there is no `directory`."""
 
-    def __init__(self, directory: Path, events_max: int) -> None:
-        self._database = _Database(directory / "events.sqlite", events_max)
+    def __init__(self, directory: Path | None, events_max: int, clock: Clock) -> None:
+        self.tasks = (BackgroundTask("audit", self.flush, every(clock, FLUSH_EVERY_S), waits_first=True),)
+        self._database = _Database(directory and directory / "events.sqlite", events_max)
         self._thread = ThreadPoolExecutor(1, "audit")
         self._writing = asyncio.Lock()
         self._waiting: dict[Kind, list[AuditEvent]] = {kind: [] for kind in get_args(Kind)}
@@ -153,6 +156,7 @@ class AuditLog(Collector):
 
     async def close(self) -> None:
         """Write what waits, unless the disk hangs."""
+        await super().close()
         with suppress(TimeoutError, DiskFailed):
             async with asyncio.timeout(WAIT_S):
                 await self.flush()
@@ -165,6 +169,8 @@ class AuditLog(Collector):
         yield metrics.AUDIT_LOST.of(self._lost)
 
     async def _in_thread(self, work: Callable[[], Result]) -> Result:
+        if self._database.file is None:
+            return work()
         try:
             return await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except (apsw.Error, OSError, msgspec.DecodeError) as error:
@@ -174,7 +180,7 @@ class AuditLog(Collector):
 class _Database:
     """All calls block, and come from one thread."""
 
-    def __init__(self, file: Path, events_max: int) -> None:
+    def __init__(self, file: Path | None, events_max: int) -> None:
         self.file = file
         self._events_max = events_max
         self._connection: apsw.Connection | None = None
@@ -192,7 +198,7 @@ class _Database:
         self._counts = counts
 
     def select(self, query: AuditQuery) -> list[AuditEvent]:
-        if not self.file.exists():
+        if self.file is not None and not self.file.exists():
             return []
         bound = (f"{query.since_ms:015}", query.cursor, query.kind or "", query.search, query.limit)
         return [msgspec.json.decode(text, type=AuditEvent) for (text,) in self._opened().execute(_SELECT, bound)]
@@ -210,8 +216,9 @@ class _Database:
 
     def _opened(self) -> apsw.Connection:
         if self._connection is None:
-            make_directory_durably(self.file.parent)
-            connection = apsw.Connection(str(self.file))
+            if self.file is not None:
+                make_directory_durably(self.file.parent)
+            connection = apsw.Connection(str(self.file or ":memory:"))
             try:
                 connection.execute(_SCHEMA).fetchall()
             except apsw.Error:

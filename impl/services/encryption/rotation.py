@@ -17,10 +17,9 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.background import BackgroundTask
+from impl.background import BackgroundTask, Job
 from impl.environment import Clock
 from impl.errors import (
     AmberioError,
@@ -74,15 +73,13 @@ class _Pass:
     has_overflowed: bool = False
 
 
-class Rotation(Collector):
+class Rotation(Job):
     """`task` reads the canary at the start, after a reload, and on request. `grace_s` outlasts any write."""
 
-    def __init__(
-        self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes | None = None
-    ) -> None:
-        self._outboxes = outboxes or Outboxes(node)
+    def __init__(self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes) -> None:
+        self._outboxes = outboxes
         self.keys = keys
-        self.task = BackgroundTask("master keys", self.look, self._rest, waits_first=False)
+        self.tasks = (BackgroundTask("master keys", self.look, self._rest, waits_first=False),)
         self.resealed = 0
         self._node = node
         self._clock = clock

@@ -9,10 +9,10 @@ from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap
 from msgspec.structs import replace
 
 from impl.config.storage import DEFAULT_KEY, KEY_NAME
-from impl.environment import Random, RealRandom
+from impl.environment import Random
 from impl.errors import KeyUnavailable, NoSuchMasterKey
 from impl.keys.cluster_keys import ClusterKeys
-from impl.keys.master import SEALED, MasterKeys
+from impl.keys.master import SEALED
 from impl.keys.vault import Vault
 from impl.model import Attributes, Head, Stored
 from impl.node.interface import BodySource, ObjectNode
@@ -36,11 +36,6 @@ class Encryption:
         self._keys = keys
         self._random = random
         self._vault = vault
-
-    @classmethod
-    def without_keys(cls, node: ObjectNode) -> "Encryption":
-        """For an API that is given no master keys: it refuses whatever needs one."""
-        return cls(node, ClusterKeys(node, MasterKeys(())), RealRandom())
 
     async def new_key(self, method: Method, customer_key: bytes | None = None) -> DataKey:
         """The data key for a new version or upload. Raises NoSuchMasterKey, KeyUnavailable."""

@@ -6,10 +6,9 @@ from contextlib import suppress
 from typing import Final
 
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.background import CLOSE_S, BackgroundTask
+from impl.background import CLOSE_S, BackgroundTask, Job
 from impl.environment import Clock
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.dispatcher import Dispatcher
@@ -19,7 +18,7 @@ FIRST_PASS_S: Final = 300.0
 """The longest wait for the first lifecycle pass, so that a node that often restarts still makes one."""
 
 
-class Jobs(Collector):
+class Jobs(Job):
     """The jobs of one node. Lifecycle passes are `every_s` apart."""
 
     def __init__(
@@ -30,7 +29,7 @@ class Jobs(Collector):
         self._logs = logs
 
         async def rest() -> None:
-            await clock.sleep(every_s if passes.looks else min(every_s, FIRST_PASS_S))
+            await clock.sleep(every_s if passes.passes else min(every_s, FIRST_PASS_S))
 
         passes: BackgroundTask = BackgroundTask("lifecycle", lifecycle.look, rest, waits_first=True)
         flushes = BackgroundTask("access logs", logs.flush, logs.rest, waits_first=True)
@@ -38,8 +37,7 @@ class Jobs(Collector):
 
     async def close(self) -> None:
         """Stop all tasks, and write the last access logs if that can be done soon."""
-        for task in self.tasks:
-            await task.close()
+        await super().close()
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
                 await self._logs.flush()

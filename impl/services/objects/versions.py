@@ -12,7 +12,7 @@ from ulid import ULID
 
 from impl.errors import InvalidArgument
 from impl.model import NULL_VERSION, STATE_START, WHOLE_OBJECT, Attributes, Head
-from impl.node.interface import ObjectNode, ObjectWriter, Written
+from impl.node.interface import ObjectWriter, Written
 from impl.protocol.change import Condition, recorded
 from impl.services.rules.bucket import Bucket
 
@@ -84,7 +84,7 @@ async def delete_current(
 
 
 async def add_delete_marker(
-    node: ObjectNode, path: str, *, condition: Condition, write_id: str | None, versioned: bool
+    node: ObjectWriter, path: str, *, condition: Condition, write_id: str | None, versioned: bool
 ) -> Written:
     """Write a delete marker, as a new version if `versioned`.
 

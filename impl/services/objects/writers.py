@@ -31,9 +31,9 @@ from impl.services.rules.replication import LATEST_HEADER, STATUS, Stamp
 class Writers:
     """What all changes of objects on one node share. `congested` are the buckets whose backlog is at its limit."""
 
-    def __init__(self, node: ObjectNode, settings: RuleSettings | None = None) -> None:
+    def __init__(self, node: ObjectNode, settings: RuleSettings) -> None:
         self.node = node
-        self.settings = settings or RuleSettings()
+        self.settings = settings
         self.outboxes = Outboxes(node)
         self.turns = PathQueues()
         self.congested: Collection[str] = ()

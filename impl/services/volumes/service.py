@@ -5,10 +5,10 @@ from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
-from prometheus_client import Metric, registry
+from prometheus_client import Metric
 
 from impl import metrics
-from impl.background import BackgroundTask, every
+from impl.background import BackgroundTask, Job, every
 from impl.config.apis import VolumeSettings
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
@@ -29,8 +29,8 @@ PAGE: Final = 1000
 Result = TypeVar("Result")
 
 
-class VolumeService(registry.Collector):
-    """The volumes of one node, with their metrics. The caller starts and closes `tasks`."""
+class VolumeService(Job):
+    """The volumes of one node, with their metrics."""
 
     def __init__(
         self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: Trace | None = None

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,9 +20,17 @@ from impl.workers.tests import jobs
 MIB = 2**20
 
 
+@contextmanager
+def terminating(pool: WorkerPool) -> Iterator[WorkerPool]:
+    try:
+        yield pool
+    finally:
+        pool.terminate()
+
+
 @pytest.fixture
 def pool() -> Iterator[WorkerPool]:
-    with closing(WorkerPool(4, 256 * MIB, timeout_s=120)) as made:
+    with terminating(WorkerPool(4, 256 * MIB, timeout_s=120)) as made:
         yield made
 
 
@@ -60,7 +68,10 @@ def test_the_pool_outlives_a_job_that_fails(pool: WorkerPool, job: Any, error: t
 
 
 def test_a_job_ends_at_its_deadline() -> None:
-    with closing(WorkerPool(1, 256 * MIB, timeout_s=0.05)) as pool, pytest.raises(JobLimitExceeded, match="worker_s"):
+    with (
+        terminating(WorkerPool(1, 256 * MIB, timeout_s=0.05)) as pool,
+        pytest.raises(JobLimitExceeded, match="worker_s"),
+    ):
         asyncio.run(asyncio.wait_for(run(pool, jobs.hang, asyncio.Queue()), 60))
 
 
@@ -98,7 +109,7 @@ def test_closing_fails_running_and_waiting_jobs(pool: WorkerPool) -> None:
         started = asyncio.Queue[int]()
         outcomes = asyncio.gather(*(run(pool, jobs.hang, started) for _ in range(3)), return_exceptions=True)
         await started.get()
-        pool.close()
+        pool.terminate()
         await until(outcomes.done)
         assert set(map(type, outcomes.result())) == {Overloaded}
 

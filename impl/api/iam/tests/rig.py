@@ -4,19 +4,18 @@ import hashlib
 from typing import Any
 
 from impl.access.arns import iam_arn
-from impl.access.auth import Verifier
 from impl.access.authorizer import decide
-from impl.access.credentials import Credential, Credentials, Identity, KeyRing
+from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.iam.account import Account
-from impl.access.iam.directory import Directory
 from impl.access.policy_conditions import Connection, RequestProperties
 from impl.access.tests.policies import S3, Statement, document
-from impl.api.iam.api import SERVICES, IamApi
+from impl.api.iam.api import SERVICES
 from impl.api.iam.call import Call
 from impl.api.iam.wire import Parameters
 from impl.api.tests.double import NodeDouble
+from impl.config.apis import AccessSettings, S3Settings
 from impl.environment import RealClock, RealRandom
-from impl.keys.tests.rig import keys_of
+from impl.server.tests.rig import services_over
 
 OWNER = Identity("AKIAOWNER", "acme")
 PROPERTIES = RequestProperties(0, "us-east-1", Connection("192.0.2.1", True))
@@ -51,11 +50,12 @@ class _Repeatable(RealRandom):
 class Iam:
     """One node, whose keys file has OWNER and `others`."""
 
-    def __init__(self, *others: Identity) -> None:
-        self.node, self.clock = NodeDouble(), Clock()
-        ring = KeyRing(Credentials(Credential(one, "a-secret", f"{one.name}-token") for one in (OWNER, *others)))
-        self.directory = Directory(self.node, ring, keys_of(self.node), self.clock, RealRandom())
-        self.api = IamApi(self.node, Verifier(ring, None, directory=self.directory), (ISSUER,))
+    def __init__(self, *others: Identity, node: NodeDouble | None = None) -> None:
+        self.node, self.clock = node or NodeDouble(), Clock()
+        keys = Credentials(Credential(one, "a-secret", f"{one.name}-token") for one in (OWNER, *others))
+        access, s3 = AccessSettings(oidc_issuers=(ISSUER,)), S3Settings(simple_keys=True)
+        self.services = services_over(self.node, keys, self.clock, access=access, s3=s3)
+        self.directory, self.api = self.services.directory, self.services.iam
 
     async def call(self, caller: Identity, action: str, /, **given: str) -> Any:
         name, random = f"{SERVICES[action]}:{action}", _Repeatable((action, given))

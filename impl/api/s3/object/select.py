@@ -31,7 +31,7 @@ _STRING: Final = 7
 class Queries:
     """The handler of SelectObjectContent."""
 
-    def __init__(self, node: ObjectNode, objects: Objects, workers: Workers | None) -> None:
+    def __init__(self, node: ObjectNode, objects: Objects, workers: Workers) -> None:
         self._workers = workers
         self._node = node
         self._objects = objects
@@ -43,8 +43,6 @@ class Queries:
         for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
             if find_spec(module) is None:
                 raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
-        if self._workers is None:
-            raise NotImplementedByS3("This server has no worker processes.")
         content = Content(self._node, call.path, head, await self._objects.keys.of(call, head))
         try:
             ending, records = await self._workers.run(partial(run_in_worker, Job(request, head.size_bytes)), content)

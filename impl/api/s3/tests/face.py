@@ -7,10 +7,9 @@ from xml.etree import ElementTree
 import msgspec
 
 from impl.api.http.exchange import Request
-from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.config.apis import RuleSettings, S3Settings
-from impl.environment import RealClock
+from impl.server.tests.rig import services_over
 
 BUCKET = "/the-bucket"
 
@@ -35,7 +34,7 @@ class Face:
 
     def __init__(self, node: NodeDouble | None = None, rules: RuleSettings | None = None) -> None:
         self.node = node or NodeDouble()
-        self.api = S3Api(self.node, S3Settings(anonymous=True, rules=rules or RuleSettings()), None, RealClock())
+        self.api = services_over(self.node, s3=S3Settings(anonymous=True, rules=rules or RuleSettings())).s3
         self._count = 0
 
     async def request(

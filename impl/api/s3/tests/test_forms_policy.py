@@ -19,6 +19,7 @@ from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, 
 from impl.api.s3.tests.test_forms import Fields, names, values
 from impl.api.s3.wire.forms import Form
 from impl.api.s3.wire.forms_policy import SizeRange, VerifiedForm, read_policy, verify_form
+from impl.environment import RealClock
 from impl.s3_errors import (
     AccessDenied,
     AuthorizationQueryParametersError,
@@ -279,7 +280,7 @@ def test_who_signed_a_form_of_version_2_is_decided_as_for_other_requests() -> No
 
 
 def test_forms_of_version_2_can_be_switched_off_and_the_error_says_what_to_set() -> None:
-    off = Verifier(verifier().keys, None, signature_v2=False)
+    off = Verifier(verifier().keys, None, RealClock(), signature_v2=False)
     with pytest.raises(InvalidRequest, match=r"Please use AWS4-HMAC-SHA256.*signature_version='s3v4'"):
         at_once(verify_form(off, form(signed_v2({"key": "k"})), "bucket", NOW_S))
 

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
-from impl.server.delivery_client import RealDeliveryClient
 from impl.services.buckets.registers import write_bucket
 from impl.services.jobs import access_logs
+from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.rules import elements
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.bucket import Bucket, Documents, EncryptionRule, Quota

@@ -7,13 +7,12 @@ from xml.etree import ElementTree
 import pytest
 
 from impl.api.http.exchange import Request, Response
-from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble, Written
 from impl.config.apis import S3Settings
-from impl.environment import RealClock
 from impl.errors import NoQuorum
 from impl.model import NULL_VERSION, UPLOADS_START, Head
 from impl.protocol.change import Condition
+from impl.server.tests.rig import services_over
 
 PATH = "the-bucket/k"
 
@@ -66,7 +65,7 @@ def complete(send: Send) -> Response:
 def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Response]) -> None:
     async def story() -> Response:
         node = LosesItsQuorum()
-        api = S3Api(node, S3Settings(anonymous=True), None, RealClock())
+        api = services_over(node, s3=S3Settings(anonymous=True)).s3
         count = iter(range(100))
 
         async def handled(

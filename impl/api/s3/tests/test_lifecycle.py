@@ -9,8 +9,8 @@ from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
 from impl.errors import NoQuorum
-from impl.server.delivery_client import RealDeliveryClient
 from impl.services.jobs import lifecycle
+from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.rules.elements import DAY_MS
 from impl.tests.moved import assert_moved
 

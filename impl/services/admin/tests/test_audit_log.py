@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from impl import metrics
+from impl.environment import RealClock
 from impl.services.admin import audit_log
 from impl.services.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind
 from impl.tests.moved import assert_moved
@@ -27,7 +28,7 @@ async def times_after_a_flood(log: AuditLog) -> list[int]:
 
 
 def test_a_flood_of_denials_pushes_out_only_denials(tmp_path: Path) -> None:
-    assert asyncio.run(times_after_a_flood(AuditLog(tmp_path, 3))) == [100, 99, 98, 97, 0]
+    assert asyncio.run(times_after_a_flood(AuditLog(tmp_path, 3, RealClock()))) == [100, 99, 98, 97, 0]
 
 
 def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
@@ -35,7 +36,7 @@ def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
 ) -> None:
     monkeypatch.setattr(audit_log, "WAITING_MAX", 2)
     (tmp_path / "file").touch()
-    log = AuditLog(tmp_path / "file", 3)
+    log = AuditLog(tmp_path / "file", 3, RealClock())
     assert asyncio.run(times_after_a_flood(log)) == [100, 2, 1, 0] and log.trouble
     assert_moved(log, metrics.AUDIT_LOST)
 
@@ -43,7 +44,7 @@ def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
 @pytest.mark.parametrize("flood", [{"account": "mallory"}, {"operation": "sts_get_session_token"}], ids=str)
 def test_a_flood_of_changes_pushes_out_only_its_like(tmp_path: Path, flood: dict[str, str]) -> None:
     async def times_after(*events: AuditEvent) -> list[int]:
-        log = AuditLog(tmp_path, 4)
+        log = AuditLog(tmp_path, 4, RealClock())
         for each in events:
             await log.add_durably(each)
         found = await log.find(AuditQuery())

@@ -43,7 +43,7 @@ class Rig(NodeDouble):
         self.grace = Grace()
         keys = keys_of(self, "old")
         self.encryption = Encryption(self, keys, RealRandom())
-        self.rotation = rotation.Rotation(self, keys, self.grace, 1)
+        self.rotation = rotation.Rotation(self, keys, self.grace, 1, Outboxes(self))
 
     async def amend(self, path: str, **rest: Any) -> Written:
         if path in self.full:

@@ -9,7 +9,6 @@ from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.config.settings import Settings
 from impl.config.tiers import LogSettings
-from impl.logtier.service import LogService
 from impl.logtier.tier import Sizes, Surroundings
 from tracegen.systems.amberio.features.logged_buckets import MARK, PLAIN, RETENTION_S, VERSIONED, LoggedBucketsWorkload
 from tracegen.systems.amberio.sim.archive import SimBucket
@@ -51,14 +50,13 @@ class LogTierWorkload(LoggedBucketsWorkload):
         for node in cluster.nodes:
             cluster.sim_node(node).log_tier = self._open
 
-    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> LogService:
+    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> Surroundings:
         """A node finds its hot tier as a kill left it, as a power cut did, or not at all."""
         left = self._hot.get(node, MemoryFiles())
         files = self._hot[node] = self.rng.choice((left, left.after_power_cut(self.rng), MemoryFiles()))
         clock, random = self._cluster.sim_node(node).clock, SimRandom(self.rng)
         archive = RemoteArchive(self._bucket.access(node), Limits(), clock, random)
-        around = Surroundings(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
-        return LogService(node, settings.log, around, settings.limits.object_bytes_max)
+        return Surroundings(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
 
     async def story(self, number: int) -> None:
         """See `FeatureWorkload`."""

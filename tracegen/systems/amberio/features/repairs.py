@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from impl.errors import InvalidArgument
 from impl.model import NO_BALLOT, Register, present
-from impl.node.startup.running import Running
+from impl.node.startup.running import NodeRuntime
 from impl.storage.slotlets import path_hash
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features.workload import FeatureWorkload
@@ -101,7 +101,7 @@ class RepairsWorkload(FeatureWorkload):
         rows = Inside(self._running(node)).rows
         return {row.path: row.register for row in rows if row.register is not None and slot in (None, row.slot)}
 
-    def _running(self, node: str) -> Running:
+    def _running(self, node: str) -> NodeRuntime:
         if (inside := self._cluster.sim_node(node).inside()) is None:
             raise HarnessError(f"{node} does not run, though all faults are healed")
         return inside.running

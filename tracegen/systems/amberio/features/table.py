@@ -1,7 +1,4 @@
-"""The rules of buckets in a simulation: the drills that test them, the nodes' settings, and unreliable targets.
-
-Nodes run the jobs for rules only in a scenario with one of these drills.
-"""
+"""The rules of buckets in a simulation: the drills that test them, the nodes' settings, and unreliable targets."""
 
 import asyncio
 import contextvars

@@ -185,7 +185,8 @@ class SimCluster:
             node.on_removed = functools.partial(self._removed, node)
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
-            node.delivery_client = SimDeliveryClient(self._drill, f"{seed}/{node.name}") if self._drill else None
+            if self._drill:
+                node.delivery_client = SimDeliveryClient(self._drill, f"{seed}/{node.name}")
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
         self._rest = Quiescence(tuple(self._nodes.values()), shape, archive)

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple, cast
 import apsw
 
 from impl.archive.remote import RemoteArchive
-from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
 from impl.errors import InternalError
 from impl.model import (
@@ -24,7 +23,7 @@ from impl.model import (
 )
 from impl.node.maintenance.recoverer import Recoverer
 from impl.node.replica.grants import Grants
-from impl.node.startup.running import Running
+from impl.node.startup.running import NodeRuntime
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
 from impl.storage.engine import CorruptRows, Engine
@@ -71,7 +70,7 @@ def part_in(file: str) -> Part | None:
 class Inside:
     """A node at one instant. Disks that are out of service, or cannot be read just now, are left out."""
 
-    def __init__(self, running: Running) -> None:
+    def __init__(self, running: NodeRuntime) -> None:
         self.running = running
         self.store = store = cast("Disks | RegisterStore", running._store)
         self._all = store._all if type(store) is Disks else (cast(RegisterStore, store),)
@@ -98,11 +97,6 @@ class Inside:
         """Does it pass its health check while it leaves the cluster, or is out, so that clients keep coming?"""
         node = self.running.node
         return node.node_id not in node.membership().nodes("active") and node.not_ready() is None
-
-    @property
-    def background(self) -> list[BackgroundTask]:
-        """Its background tasks, started or not."""
-        return self.running.background._tasks
 
     @property
     def marks(self) -> Mapping[str, int]:

@@ -7,40 +7,31 @@ import random
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal, NoReturn, TypeVar
 
 import msgspec
 import structlog
 
-from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
-from impl.access.iam.directory import Directory
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import HotRoutes, Route
-from impl.api.iam.api import IamApi
-from impl.api.native.api import NativeApi
-from impl.api.native.archive import ArchiveApi
-from impl.api.native.guard import Guard
-from impl.api.s3.api import S3Api
 from impl.archive.bucket import Bucket
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits as ArchiveLimits
+from impl.background import BackgroundTask, Job
+from impl.cluster.registry.agreement import Agreed
 from impl.cluster.registry.embedded import Cluster as ClusterTable
-from impl.config.monitoring import MonitoringSettings
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.errors import AmberioError
-from impl.keys.cluster_keys import ClusterKeys
-from impl.keys.master import configured
+from impl.errors import AmberioError, PeerError
+from impl.node.environment import NodeEnvironment, OpenLogTier
 from impl.node.startup.bootstrap import Uninitialised
-from impl.node.startup.opening import Environment, OpenLogTier
-from impl.node.startup.running import Running
-from impl.node.startup.start import start_node
-from impl.request_scope import DocumentBudget
-from impl.server.lakehouse import Lakehouse
-from impl.services.catalog.files import Objects
-from impl.services.encryption.service import Encryption
+from impl.server.reloading import Reloads
+from impl.server.server import Environment, Server, start_server
+from impl.server.sharing import Shared
+from impl.server.start import NodeConfig
+from impl.server.stopping import StopSignals
 from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
@@ -55,8 +46,6 @@ from tracegen.systems.amberio.sim.settings import KEYS
 from tracegen.systems.amberio.sim.transfer import AT_ONCE, Transfer
 
 MOMENT_S: Final = 1e-6
-DRAIN_S: Final = 4.0
-"""How long a node may take to finish its requests when asked to stop, as with the process backend."""
 HALF_DONE_WRITES_MAX: Final = 8
 """A kill during work on the disk lets fewer writes than this complete."""
 ACCEPT_S: Final = 0.3
@@ -78,15 +67,19 @@ def settle(asked: "asyncio.Future[Answered]", answered: Answered) -> None:
 
 
 class _Incarnation:
-    """The state of a node that a kill ends. `ended` is done then, so that the harness does not wait for a dead node."""
+    """The state of a node that a kill ends, and its server's `Listeners`.
 
-    def __init__(self, name: str, loop: SimLoop) -> None:
+    `ended` is done after a kill, so that the harness does not wait for a dead node.
+    """
+
+    def __init__(self, name: str, loop: SimLoop, network: SimNetwork) -> None:
+        self._name = name
+        self._network = network
         self.owner = loop.new_owner(name)
         self.context = contextvars.copy_context()
         self.context.run(OWNER.set, self.owner)
         self.ended: asyncio.Future[None] = loop.create_future()
-        self.running: Running | None = None
-        self.api: NativeApi | None = None
+        self.server: Server | None = None
         self.routes: Callable[[Request], Operation | None]
         self.all_routes: tuple[Route, ...] = ()
         self.is_draining = False
@@ -94,6 +87,30 @@ class _Incarnation:
         self.marks: Mapping[str, int] = {}
         self.serving: dict[int, asyncio.Task[None]] = {}
         self.asked: dict[int, asyncio.Future[Answered]] = {}
+
+    @asynccontextmanager
+    async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
+        self._network.listen(self._name, node.rpc, contextvars.copy_context())
+        try:
+            yield
+        finally:
+            self._network.unlisten(self._name)
+
+    async def open(self, server: Server) -> None:
+        self._network.listen(self._name, server.runtime.rpc, self.context)
+
+    def in_flight(self) -> int:
+        return len(self.serving)
+
+    def close_after_responses(self) -> None:
+        """Simulated clients keep no connections."""
+
+    async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
+        self.is_draining = True
+        self._network.unlisten(self._name)
+        if self.serving:
+            await asyncio.wait(self.serving.values(), timeout=drain_s)
+        return len(self.serving)
 
 
 class SimNode:
@@ -121,9 +138,8 @@ class SimNode:
         self.failed: list[str] = []
         self.violations: dict[str, None] = {}
         self.is_dark = False
-        self.delivery_client: DeliveryClient | None = None
-        """With one, the node runs the jobs that carry out the rules of buckets."""
-        self.log_tier: OpenLogTier | None = None
+        self.delivery_client: DeliveryClient = _NoTargets()
+        self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
         self.directory: Callable[[str, bool], Bucket] | None = None
         """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
@@ -158,7 +174,7 @@ class SimNode:
     def is_serving(self) -> bool:
         """Does it accept requests?"""
         now = self._now
-        return now is not None and now.running is not None and not now.is_draining
+        return now is not None and now.server is not None and not now.is_draining
 
     @property
     def has_restarted(self) -> bool:
@@ -177,48 +193,24 @@ class SimNode:
         self.is_dark = False
         if self.has_restarted:
             self.settings = msgspec.structs.replace(self.settings, bodies=self.later_bodies)
-        self._now = _Incarnation(self.name, self._loop)
+        self._now = _Incarnation(self.name, self._loop, self._network)
         return self._until_serving(self._now, is_new)
 
     async def _until_serving(self, now: _Incarnation, is_new: bool) -> None:
         try:
-            running = await self._unless_ended(now, self._start(is_new))
+            server = await self._unless_ended(now, self._start(now, is_new))
         except AmberioError as error:
             self._end(now)
             kind = HitByAnotherFault if self._is_struck(now) else HarnessError  # that fault starts it when it ends
             raise kind(f"{self.name} does not start: {error}") from error
-        if running is None:
+        if server is None:
             raise HitByAnotherFault(f"{self.name} was killed while it started")
-        now.running = running
-        now.marks = Inside(running).marks_on_disk
+        now.server = server
+        now.marks = Inside(server.runtime).marks_on_disk
         self.check_marks()
-        keys = ClusterKeys(running.node, configured(self.settings.encryption, self.settings.auth.cluster_secret))
-        encryption = Encryption(running.node, keys, self._random)
-        now.api = NativeApi(running.node, encryption)
-        directory = Directory(running.node, KeyRing(KEYS), keys, self.clock, self._random)
-        verifier = Verifier(directory.ring, None, simple_keys=True, directory=directory)
-        s3 = S3Api(
-            running.node,
-            self.settings.s3,
-            verifier,
-            self.clock,
-            iam=IamApi(running.node, verifier).handle,
-            encryption=encryption,
-        )
-        of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
-        guard = Guard(running.node, verifier, self.clock, self.settings.native, MonitoringSettings(), s3.bucket_guard)
-        native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
-        now.all_routes = (*native, *of_archive, *s3.routes())
-        objects = Objects(now.api.writers, encryption, s3.bucket_guard, s3.buckets.quotas, self._random)
-        documents = DocumentBudget(self.settings.limits.documents_bytes_max, self.settings.limits.documents_wait_s)
-        lakehouse = Lakehouse(objects, verifier, self.settings, _InlineWorkers(), documents)
-        now.all_routes += lakehouse.routes
+        now.all_routes = server.routes if self.is_guarded else (*server.services.native.routes(), *server.routes)
         now.routes = HotRoutes(now.all_routes)
-        self._network.listen(self.name, running.rpc, now.context)
-        now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
-        if self.delivery_client is not None:
-            now.context.run(running.run, s3.jobs(self.delivery_client))
-        self._loop.create_task(self._watch(now, running), context=now.context.copy())
+        self._loop.create_task(self._watch(now, server), context=now.context.copy())
 
     def kill(self, *, power_cut: bool) -> int:
         """Kill the incarnation at this instant. With `power_cut`, unsynced writes are lost too.
@@ -245,8 +237,8 @@ class SimNode:
         """Drain and stop, as after SIGTERM; a node that has not started yet just stops. Returns the exit code."""
         now = self._now
         assert now is not None, f"{self.name} does not run"
-        if now.running is not None:
-            await self._unless_ended(now, self._stop(now, now.running))
+        if now.server is not None:
+            await self._unless_ended(now, self._stop(now, now.server))
         if self._now is now:
             self._network.bury(self.name, is_silent=False)
             self._end(now)
@@ -257,11 +249,11 @@ class SimNode:
         if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
             now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet
             await asyncio.wait((now.ended,), timeout=now.errors_until_s - self._loop.time())
-        if now is None or now is not self._now or now.running is None:
+        if now is None or now is not self._now or now.server is None:
             return
-        if now.running.failed.is_set():
+        if now.server.runtime.failed.is_set():
             await now.ended
-        elif "failed" in now.running.node.disks().values() and not now.is_draining:
+        elif "failed" in now.server.runtime.node.disks().values() and not now.is_draining:
             await self.terminate()
 
     def bury_for_good(self) -> None:
@@ -270,11 +262,11 @@ class SimNode:
             self.kill(power_cut=False)
         for incarnation in self._buried:
             incarnation.owner.forget()
-            if incarnation.running is not None:
-                incarnation.running.abandon()
+            if incarnation.server is not None:
+                incarnation.server.runtime.abandon()
         self._buried.clear()
 
-    def command(self, prepare: Callable[[Settings, ClusterTable, str, Environment], None]) -> str:
+    def command(self, prepare: Callable[[Settings, ClusterTable, str, NodeEnvironment], None]) -> str:
         """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
         try:
             prepare(self.settings, self._table, self.name, self._environment(is_new=False))
@@ -282,33 +274,37 @@ class SimNode:
             return str(error)
         return ""
 
-    async def _start(self, is_new: bool) -> Running:
-        log = structlog.get_logger("amberio")
-        return await start_node(self.settings, self._table, self.name, log, self._environment(is_new))
+    async def _start(self, now: _Incarnation, is_new: bool) -> Server:
+        settings = self.settings
+        config = NodeConfig(settings, settings.node(self.name), Agreed(self._table, is_new), Shared(b"", {}))
+        environment = Environment(
+            node=self._environment(is_new),
+            listeners=now,
+            access_keys=KeyRing(KEYS),
+            workers=_InlineWorkers(),
+            delivery_client=self.delivery_client,
+            relay=_not_simulated,
+            audit_directory=None,
+            spool_directory=None,
+            reloads=Reloads(settings, None, structlog.get_logger("amberio")),
+            stop=StopSignals(),
+            host=Job(),
+        )
+        return await start_server(config, environment)
 
-    def _environment(self, is_new: bool) -> Environment:
-        return Environment(
+    def _environment(self, is_new: bool) -> NodeEnvironment:
+        return NodeEnvironment(
             clock=self.clock,
             random=self._random,
             disk=self.disk,
             network=Dialler(self._network, self.name),
-            lock=lambda _: self._lock,
-            archive=self._open_archive,
-            log_tier=self.log_tier,
             disk_at=self.disk.at,
             space_at=self._spaces.__getitem__,
-            receive=self._receive,
+            lock=lambda _: self._lock,
+            open_archive=self._open_archive,
+            open_log_tier=self.log_tier,
             is_new=is_new,
         )
-
-    @asynccontextmanager
-    async def _receive(self, uninitialised: Uninitialised) -> AsyncIterator[None]:
-        """Within this context, other nodes can reach one that is still uninitialised."""
-        self._network.listen(self.name, uninitialised.rpc, contextvars.copy_context())
-        try:
-            yield
-        finally:
-            self._network.unlisten(self.name)
 
     async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
@@ -317,26 +313,21 @@ class SimNode:
         bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
         return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
 
-    async def _stop(self, now: _Incarnation, running: Running) -> None:
-        """Does what `impl/server/main.py` does on SIGTERM, in the node's own context."""
-        assert now.api is not None
-        now.api.draining = now.is_draining = running.liveness.draining = True
-        self._network.unlisten(self.name)
-        if now.serving:
-            await asyncio.wait(now.serving.values(), timeout=DRAIN_S)
-        await running.close()
+    async def _stop(self, now: _Incarnation, server: Server) -> None:
+        """Shut the server down as on SIGTERM, and check that nothing of it is left."""
+        await server.shut_down()
         if self._lock.released_s != self._loop.time():
             self.violations[f"{self.name} has not kept its directories locked until it had closed them"] = None
         for task in now.owner.unfinished():
             if _function_of(task).endswith((*ENDLESS, ".close")) and not task.cancelling():
                 self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
 
-    async def _watch(self, now: _Incarnation, running: Running) -> None:
+    async def _watch(self, now: _Incarnation, server: Server) -> None:
         """Stop the node once its disk has failed, as the server does."""
-        await running.failed.wait()
+        await server.runtime.failed.wait()
         is_meant = self._is_struck(now)
         try:
-            await self._stop(now, running)
+            await self._stop(now, server)
         except Exception as error:
             # like the real server, it ends with a stack trace and sends nothing more
             log = f"{error!r}"
@@ -358,8 +349,8 @@ class SimNode:
     def _end(self, now: _Incarnation) -> None:
         self._loop.kill(now.owner)
         self.disk.let_go()
-        if now.running is not None:
-            now.running.abandon()
+        if now.server is not None:
+            now.server.runtime.abandon()
         self._buried.append(now)
         self._now = None
         for asked in now.asked.values():
@@ -385,13 +376,13 @@ class SimNode:
     ) -> "asyncio.Future[Answered]":
         """Start a request on this node, in a context of its own. The future is done with its answer, or without."""
         now = self._now
-        assert now is not None and now.running is not None
+        assert now is not None and now.server is not None
         self._request_ids += 1
         asked = now.asked[self._request_ids] = self._loop.create_future()
         request = _request(f"{self.name}-{self._request_ids}", method, target, headers)
         if body is not None:
             request.body = now.context.run(transfer.send, body)
-        serving = self._serve(now, now.running, self._request_ids, request, transfer)
+        serving = self._serve(now, now.server, self._request_ids, request, transfer)
         now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context.copy())
         return asked
 
@@ -408,7 +399,12 @@ class SimNode:
     def inside(self) -> Inside | None:
         """A look inside the node; None unless it is running."""
         now = self._now
-        return None if now is None or now.running is None or now.is_draining else Inside(now.running)
+        return None if now is None or now.server is None or now.is_draining else Inside(now.server.runtime)
+
+    @property
+    def background(self) -> Sequence[BackgroundTask]:
+        """Its background tasks, started or not."""
+        return self._now.server.jobs.all_tasks() if self._now and self._now.server else ()
 
     def parts(self) -> dict[Part, bytes]:
         """The parts on its disks."""
@@ -462,12 +458,12 @@ class SimNode:
                 self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
 
     async def _serve(
-        self, now: _Incarnation, running: Running, number: int, request: Request, transfer: Transfer
+        self, now: _Incarnation, server: Server, number: int, request: Request, transfer: Transfer
     ) -> None:
         asked = now.asked[number]
         request.received_ms = self.clock.now_ms()
         response = await respond_to(request, self._operation(now, request))
-        running.flush()  # events must be written before the answer that depends on them
+        server.runtime.flush()  # events must be written before the answer that depends on them
         content = response.body
         try:
             if not isinstance(content, bytes):
@@ -495,6 +491,16 @@ class _InlineWorkers:
     async def run(self, job: Callable[[Any], Awaitable[Any]], host: object, *, is_long: bool = False) -> Any:
         await asyncio.to_thread(lambda: None)  # a job takes time
         return await job(host)
+
+
+async def _not_simulated(*arguments: object, **named: object) -> NoReturn:
+    raise PeerError("the scenario does not simulate this connection")
+
+
+class _NoTargets:
+    """The `DeliveryClient` of a scenario without notifications or replication."""
+
+    notify = request = _not_simulated
 
 
 def _function_of(task: "asyncio.Task[Any]") -> str:

@@ -20,7 +20,7 @@ from impl.config.cluster import AuthSettings, DiskSettings, HealingSettings, Nod
 from impl.config.limits import Limits
 from impl.config.monitoring import LoggingSettings, TraceSettings
 from impl.config.schema import Address, read
-from impl.config.settings import Settings
+from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, LogSettings, ScanSettings
@@ -38,6 +38,8 @@ from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 
 SLOTS: Final = 64
+DRAIN_S: Final = 4.0
+"""How long a node may take to finish its requests when asked to stop, as with the process backend."""
 SECRET: Final = "simulated-secret"
 KEYS: Final = Credentials(
     Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
@@ -72,14 +74,16 @@ def settings_of(
         nodes=nodes,
         replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
         auth=AuthSettings(SECRET),
-        limits=limits,
+        limits=msgspec.structs.replace(limits, lame_duck_s=0.0, drain_s=DRAIN_S),
         storage=StorageSettings(cast(EngineName, shape.engine)),
         healing=_healing(shape),
         bodies=body_settings(shape.code, shape.nodes),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
-        routes={},
-        s3=S3Settings(anonymous=True, part_bytes_min=1, rules=rules.SETTINGS.get(shape.drill, RuleSettings())),
+        jobs=JobSettings(key_rotation=shape.drill != "none", upload_metrics=shape.drill != "none"),
+        s3=S3Settings(
+            anonymous=True, simple_keys=True, part_bytes_min=1, rules=rules.SETTINGS.get(shape.drill, RuleSettings())
+        ),
         native=NativeSettings(anonymous=True),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),

@@ -161,10 +161,10 @@ class Quiescence:
         resting = ["chosen deletions"]  # until the next delete
         resting += [] if self._scrubs else ["parts", "shards", "scrubbing", "scrubbing shards", "scrubbing rows"]
         resting += [] if self._forgets else ["tombstones"]
-        for node, inside in nodes:
-            for task in inside.background:
+        for node, _ in nodes:
+            for task in node.background:
                 if task.is_due and task.name not in resting:
-                    yield f"the background task '{task.name}' of {node.name} hangs or fails since its pass {task.looks}"
+                    yield f"the background task '{task.name}' of {node.name} hangs or fails since pass {task.passes}"
 
 
 def _corrupt_rows(nodes: Nodes) -> Iterator[str]:

@@ -14,7 +14,7 @@ from impl.archive.interface import Archived
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.startup.opening import accept_copies
-from impl.node.startup.running import Running
+from impl.node.startup.running import NodeRuntime
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.core.cluster import Response
@@ -235,7 +235,7 @@ class Site:
         there = {path: body for path, body in self.bodies.items() if body is not None}
         await until("all is archived", lambda: {path: body for path, (_, body) in self.archived().items()} == there)
 
-    def running(self, node: str) -> Running:
+    def running(self, node: str) -> NodeRuntime:
         """The parts of a node that runs."""
         if (inside := self.cluster.sim_node(node).inside()) is None:
             raise Broken(f"{node} has stopped by itself")

@@ -17,7 +17,7 @@ from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.membership import driver, moves, transfer
 from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.membership.register import PATH
-from impl.node.startup.running import Running
+from impl.node.startup.running import NodeRuntime
 from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
 from tracegen.backends.sim.loop import SimLoop
@@ -40,7 +40,7 @@ class Body:
 class Operated(SimCluster):
     """A cluster with an operator and a writer at n1."""
 
-    def running(self, node: str = "n1") -> Running:
+    def running(self, node: str = "n1") -> NodeRuntime:
         inside = self.sim_node(node).inside()
         assert inside is not None
         return inside.running

@@ -12,24 +12,25 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.api.s3.object.multipart import UploadMeter
-from impl.background import BackgroundTask
+from impl.background import BackgroundTask, Job
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
-from impl.node.startup.running import Running
+from impl.node.interface import ObjectNode, Replica
 from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0
-RESTS_PER_COUNT: Final = 100
-"""A node rests at least this many times as long as the last count took."""
+WAIT_FACTOR: Final = 100
+"""A node waits at least this many times as long as the last count took."""
 
 
-class UploadMetrics:
-    """A job for `Running.run`."""
+class UploadMetrics(Job):
+    """Counts the active uploads in the background."""
 
-    def __init__(self, running: Running, meter: UploadMeter, clock: Clock) -> None:
-        self.tasks = (BackgroundTask("counting uploads", self._look, self._rest, waits_first=True),)
-        self._running = running
+    def __init__(self, node: ObjectNode, replica: Replica, meter: UploadMeter, clock: Clock) -> None:
+        self.tasks = (BackgroundTask("counting uploads", self._run_pass, self._wait, waits_first=True),)
+        self._node = node
+        self._replica = replica
         self._meter = meter
         self._clock = clock
         self._active = 0
@@ -43,21 +44,17 @@ class UploadMetrics:
         yield metrics.UPLOAD_PART_BYTES.by({(): self._meter.part_sizes})
         yield metrics.UPLOAD_SECONDS.by({(): self._meter.durations})
 
-    async def close(self) -> None:
-        """Stop counting."""
-        await self.tasks[0].close()
-
-    async def _look(self) -> None:
+    async def _run_pass(self) -> None:
         with suppress(AmberioError):  # a disk has failed, which is reported elsewhere; the last count stays
             await self._count()
 
     async def _count(self) -> None:
         began_s, now_ms = self._clock.monotonic_s(), self._clock.now_ms()
         active = oldest_ms = 0
-        async for path, head in self._running.replica.live_heads(UPLOADS_START):
-            if is_ours(self._running.node, path):
+        async for path, head in self._replica.live_heads(UPLOADS_START):
+            if is_ours(self._node, path):
                 active, oldest_ms = active + 1, max(oldest_ms, now_ms - head.updated_at_ms)
         self._active, self._oldest_s, self._took_s = active, oldest_ms / 1000, self._clock.monotonic_s() - began_s
 
-    async def _rest(self) -> None:
-        await self._clock.sleep(max(COUNT_EVERY_S, RESTS_PER_COUNT * self._took_s))
+    async def _wait(self) -> None:
+        await self._clock.sleep(max(COUNT_EVERY_S, WAIT_FACTOR * self._took_s))

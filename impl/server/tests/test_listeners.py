@@ -1,7 +1,7 @@
 """Which routes a node serves on which port."""
 
 from impl.api.monitoring.metrics import metrics_route
-from impl.server.peer_listener import split
+from impl.server.listeners import split
 
 
 def test_the_default_path_of_prometheus_is_served_only_where_it_cannot_be_a_bucket() -> None:

@@ -1,0 +1,277 @@
+"""The sockets of a server: HTTP for clients and for other nodes, TLS, gRPC, and the block protocols.
+
+A node may have a port for other nodes and operators only (`peer_bind_addr`), so that it can be firewalled. That port
+serves links between nodes, the internal API, health and metrics, with limits that clients cannot exhaust. Without it,
+nodes connect to `bind_addr`, where `Edge.vital` and reserved connections keep capacity for them.
+
+The libraries of gRPC and OpenTelemetry are imported only if those are configured.
+"""
+
+import asyncio
+import ssl
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+from prometheus_client import Metric
+
+from impl.access.auth.verifier import Verifier
+from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
+from impl.api.grpc.metrics import GrpcMetrics
+from impl.api.http.edge import Edge, Hot, Upgrade, refusal_in_json
+from impl.api.http.listener import Listener, listen
+from impl.api.http.proxies import TrustedProxies
+from impl.api.http.routes import HotRoutes, Route, none_hot
+from impl.api.http.tornado_seam import TornadoSeam
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.membership import MembershipApi
+from impl.api.internal.replica import PREFIX
+from impl.api.internal.uninitialised import nothing_but
+from impl.api.monitoring.health import LIVE, READY, HealthApi
+from impl.api.monitoring.metrics import METRICS, HttpMetrics
+from impl.api.native.api import HEALTH
+from impl.api.s3.api import PATTERN
+from impl.background import Job
+from impl.cluster.handshake import TARGET
+from impl.cluster.secret import Secret
+from impl.config.cluster import WILDCARDS
+from impl.config.file import importing
+from impl.config.limits import HttpLimits
+from impl.config.monitoring import HEALTH as HEALTH_OPERATION
+from impl.config.schema import Address
+from impl.config.tls import Certificate, peer_context
+from impl.environment import Clock, Random
+from impl.node.startup.bootstrap import Uninitialised
+from impl.request_scope import DocumentBudget
+from impl.s3_errors import S3Error
+from impl.server.reloading import Reloads
+from impl.server.server import Server
+from impl.server.start import NodeConfig, tls_context
+from impl.services.volumes.gateway import Gateway
+
+MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
+"""Served on every port, even when there are too many clients."""
+
+
+class SocketListeners(Job):
+    """See `Listeners`. Unless `direct`, all requests go through Tornado's handlers. Raises ConfigError."""
+
+    def __init__(self, config: NodeConfig, reloads: Reloads, clock: Clock, random: Random, *, direct: bool) -> None:
+        self._config = config
+        self._settings = settings = config.settings
+        self._reloads = reloads
+        self._clock = clock
+        self._random = random
+        self._direct = direct
+        self._metrics = HttpMetrics(settings.logging.access_every)
+        self._grpc_metrics = GrpcMetrics()
+        self._edges: list[Edge] = []
+        self._for_clients: Listener
+        self._draining: list[Callable[[float], Awaitable[None]]] = []
+        self._closing = AsyncExitStack()
+        self._tls: ssl.SSLContext | None = None
+        if settings.tls is not None and config.me.tls_bind_addr is not None:
+            certificate = Certificate(tls_context(settings))
+            reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
+            self._tls = certificate.context
+
+    @asynccontextmanager
+    async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
+        """Serves only links, health checks, and the configuration for joining nodes."""
+        settings, me = self._settings, self._config.me
+
+        def why() -> str:
+            return node.why if HEALTH_OPERATION in settings.monitoring.anonymous else "the node is starting"
+
+        def edge(routes: Sequence[Route], name: str, links: Upgrade | None) -> Edge:
+            metrics = HttpMetrics(settings.logging.access_every)
+            return self._plain_edge(nothing_but(routes, why), (), name, links, metrics, before_bytes=lambda: None)
+
+        nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), self._clock, self._random)
+        shared = self._config.shared.with_members
+        membership = MembershipApi(me.node_id, lambda: node.epochs.current, shared, node.liveness, int, nodes_only)
+        health = HealthApi({"serving": (why, "unhealthy")}, self._clock).routes()
+        async with AsyncExitStack() as closing:
+            for_nodes = edge((*membership.routes_of_joining(), *health), "uninitialised", node.rpc)
+            await self._listen(for_nodes, closing, for_nodes=True)
+            if me.peer_bind_addr is not None:
+                await self._listen(edge(health, "uninitialised-client", None), closing, for_nodes=False)
+            yield
+
+    async def open(self, server: Server) -> None:
+        me, runtime, routes = self._config.me, server.runtime, self._with_spans(server.routes)
+        await self._open_block_ports(server.volumes.gateway)
+        listeners = []
+        if me.peer_bind_addr is not None:
+            routes, for_nodes = split(routes)
+            name = f"{runtime.node.incarnation}-peer"
+            edge = self._plain_edge(self._hot(for_nodes), for_nodes, name, runtime.rpc, self._metrics, runtime.flush)
+            self._edges.append(edge)
+            listeners.append(await self._listen(edge, self._closing, for_nodes=True))
+        edge = self._client_edge(server, routes)
+        self._edges.append(edge)
+        if self._settings.grpc.enabled:
+            await self._start_grpc(server, edge, routes)
+        self._for_clients = await self._listen(edge, self._closing, for_nodes=False)
+        self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
+        if self._tls is not None and me.tls_bind_addr is not None:
+            await self._for_clients.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, self._tls)
+        if me.grpc_bind_addr is not None:
+            await self._for_clients.add_grpc(me.grpc_bind_addr.host, me.grpc_bind_addr.port, self._tls)
+
+    def in_flight(self) -> int:
+        return sum(edge.in_flight for edge in self._edges) + len(self._grpc_metrics.calls)
+
+    def close_after_responses(self) -> None:
+        self._for_clients.close_after_responses()
+
+    async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
+        others = asyncio.gather(*(drain(drain_s) for drain in self._draining))
+        cut, _ = await asyncio.gather(self._for_clients.drain(drain_s, is_urgent), others)
+        return cut
+
+    async def close(self) -> None:
+        """Close all ports, end all calls, and export the remaining spans."""
+        await self._closing.aclose()
+
+    def collect(self) -> Iterator[Metric]:
+        yield from self._metrics.collect()
+        yield from self._grpc_metrics.collect()
+
+    def _client_edge(self, server: Server, routes: tuple[Route, ...]) -> Edge:
+        settings, me, runtime, metrics = self._settings, self._config.me, server.runtime, self._metrics
+        edge = Edge(
+            hot=self._hot(routes),
+            tornado=TornadoSeam(routes),
+            observer=metrics,
+            clock=self._clock,
+            limits=settings.limits.http,
+            documents=server.services.documents,
+            before_bytes=runtime.flush,
+            gathers=settings.trace.enabled,
+            upgrades={TARGET: runtime.rpc} if me.peer_bind_addr is None else {},
+            request_id_prefix=f"{me.node_id}-{runtime.node.incarnation}-",
+            refusal=server.services.s3.refusal_at_the_edge if settings.s3.enabled else refusal_in_json,
+            proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
+            vital=MONITORING,
+        )
+        metrics.watch(edge)
+        register = self._reloads.register
+        register("access log", lambda new: new.logging.access_every, metrics.log_every, ("logging.access_every",))
+        limits = tuple(f"limits.{name}" for name in (*HttpLimits.__struct_fields__, "lame_duck_s", "drain_s"))
+        register("HTTP limits", lambda new: new.limits.http, edge.set_limits, limits)
+        return edge
+
+    def _plain_edge(
+        self,
+        hot: Hot,
+        routes: tuple[Route, ...],
+        name: str,
+        links: Upgrade | None,
+        metrics: HttpMetrics,
+        before_bytes: Callable[[], None],
+    ) -> Edge:
+        """The edge of a port without client APIs. `links` takes over connections that switch to the peer protocol."""
+        limits = self._settings.limits
+        return Edge(
+            hot=hot,
+            tornado=TornadoSeam(routes),
+            observer=metrics,
+            clock=self._clock,
+            limits=limits.http,
+            documents=DocumentBudget(limits.documents_bytes_max, limits.documents_wait_s),
+            before_bytes=before_bytes,
+            upgrades={} if links is None else {TARGET: links},
+            request_id_prefix=f"{self._config.me.node_id}-{name}-",
+            vital=MONITORING,
+            upgrades_tls=self._settings.peer_tls is not None,
+        )
+
+    def _hot(self, routes: tuple[Route, ...]) -> Hot:
+        return HotRoutes(routes) if self._direct else none_hot
+
+    async def _listen(self, edge: Edge, closing: AsyncExitStack, *, for_nodes: bool) -> Listener:
+        me, peer_tls = self._config.me, self._settings.peer_tls
+        if for_nodes and me.peer_bind_addr is not None:
+            tls = None if peer_tls is None else peer_context(peer_tls, is_server=True)
+            listener = await listen(edge, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls)
+        else:
+            listener = await listen(edge, me.bind_addr.host, me.bind_addr.port)
+        closing.push_async_callback(listener.drain, 0)
+        return listener
+
+    def _with_spans(self, routes: tuple[Route, ...]) -> tuple[Route, ...]:
+        """The routes, with a span around each request if there is an OpenTelemetry collector."""
+        if not self._settings.opentelemetry.endpoint:
+            return routes
+        with importing("opentelemetry"):
+            from impl.api.monitoring.spans import Spans
+        spans = Spans(self._settings.opentelemetry, self._config.me.node_id, self._config.agreed.cluster.cluster_id)
+        self._closing.push_async_callback(asyncio.to_thread, spans.close)
+        return spans.around(routes)
+
+    async def _start_grpc(self, server: Server, edge: Edge, routes: Sequence[Route]) -> None:
+        """Serve gRPC on the connections of `edge`, through the route that serves S3 there."""
+        with importing("grpc"):
+            from impl.api.grpc.server import GrpcServer
+        (s3,) = (route for route in routes if route.pattern == PATTERN)
+        account_of = partial(_account_of, server.services.verifier, self._clock)
+        grpc = GrpcServer(self._settings.grpc, edge, s3, server.health.is_ready, self._grpc_metrics, account_of)
+        self._draining.append(grpc.stop)
+        self._closing.push_async_callback(grpc.stop, 0)
+        await grpc.start()
+
+    async def _open_block_ports(self, gateway: Gateway) -> None:
+        """Serve each block protocol that this node has an address for."""
+        budget = DocumentBudget(self._settings.limits.documents_bytes_max, MEMORY_WAIT_S, sys.maxsize)
+        ports = []
+        for protocol, address in self._config.me.block_bind_addrs:
+            ports.append(Port(self._block_handler(protocol, gateway), budget))
+            await ports[-1].listen(address)
+
+        async def drain(drain_s: float) -> None:
+            """Disconnect all clients; then flush and detach their volumes, as far as the time allows."""
+            for port in ports:
+                await port.close()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(gateway.close(), drain_s)
+
+        self._draining.append(drain)
+
+    def _block_handler(self, protocol: str, gateway: Gateway) -> Callable[[Connection], Awaitable[None]]:
+        from impl.api.block.iscsi.target import IscsiServer  # late: most nodes serve no volumes
+        from impl.api.block.nbd.handshake import NbdServer
+        from impl.api.block.nvme.target import NvmeServer
+
+        volumes = self._settings.volumes
+        if protocol == "nbd":
+            tls = None if volumes.tls is None else peer_context(volumes.tls, is_server=True, section="volumes.tls")
+            return NbdServer(gateway, tls, "nbd" in volumes.anonymous).serve
+        portals = {
+            node.node_id: Address(node.advertise_addr.host, address.port) if address.host in WILDCARDS else address
+            for node in self._settings.nodes
+            if (address := dict(node.block_bind_addrs).get(protocol))
+        }
+        return (
+            IscsiServer(gateway, volumes, portals).serve if protocol == "iscsi" else NvmeServer(gateway, portals).serve
+        )
+
+
+def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:
+    """The routes for clients and those for nodes, if nodes have their own port. Both get health and metrics."""
+    for_nodes = tuple(route for route in routes if route.pattern.startswith(PREFIX))
+    of_both = tuple(route for route in routes if route.pattern in MONITORING)
+    # Prometheus's default path; on the port for clients, it is a bucket
+    aliases = tuple(Route("/metrics", route.operations) for route in of_both if route.pattern == METRICS)
+    return tuple(route for route in routes if route not in for_nodes), (*for_nodes, *of_both, *aliases)
+
+
+async def _account_of(verifier: Verifier, clock: Clock, metadata: Mapping[str, str]) -> str:
+    """Wrong credentials count as none here. S3 refuses them, and records that."""
+    headers = {name.encode(): value.encode() for name, value in metadata.items()}
+    try:
+        return (await verifier.verify("GET", "/", "", headers, clock.now_ms() / 1000)).identity.owner
+    except S3Error:
+        return ""

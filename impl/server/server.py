@@ -1,0 +1,275 @@
+"""The composition root: `start_server` makes a whole server from a configuration and an environment.
+
+The program (main.py) and the simulator both call it, and differ only in their `Environment`. It builds the node
+(impl/node/runtime.py), the services on the node (services.py), the admin API, the routes and the background jobs. Each
+part gets what it depends on as constructor arguments, and nothing runs until all parts exist.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl.access.credentials import KeyRing
+from impl.api.admin.api import DescriptionAdmin, admin_routes
+from impl.api.admin.audit import AuditAdmin
+from impl.api.admin.buckets import BucketsAdmin
+from impl.api.admin.cluster import ClusterAdmin
+from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.durability import DurabilityAdmin
+from impl.api.admin.encryption import EncryptionAdmin
+from impl.api.admin.identity import IdentityAdmin
+from impl.api.admin.lifecycle import LifecycleAdmin
+from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.log import LogAdmin
+from impl.api.admin.membership import MembershipAdmin
+from impl.api.admin.nodes import NodesAdmin
+from impl.api.admin.oversight import Oversight
+from impl.api.admin.relay import Relay
+from impl.api.admin.sharing import SharingAdmin
+from impl.api.admin.traces import TracesAdmin
+from impl.api.admin.volumes import VolumesAdmin
+from impl.api.console.api import ConsoleApi
+from impl.api.http.routes import Route
+from impl.api.internal.authentication import NodesOnly
+from impl.api.internal.membership import MembershipApi
+from impl.api.internal.replica import InternalApi
+from impl.api.monitoring.health import Checks, HealthApi, checks_of
+from impl.api.monitoring.metrics import metrics_route
+from impl.api.native.archive import ArchiveApi
+from impl.api.s3.upload_metrics import UploadMetrics
+from impl.background import Job, JobGroup, task_metrics
+from impl.cluster.secret import Secret
+from impl.config.schema import Address
+from impl.errors import ConfigError
+from impl.node.cache.importer import no_bucket
+from impl.node.environment import NodeEnvironment
+from impl.node.membership.addresses import addresses
+from impl.node.startup.bootstrap import Uninitialised
+from impl.node.startup.running import NodeRuntime
+from impl.node.startup.start import start_node
+from impl.server.process import NodeProcess
+from impl.server.reloading import Reloads
+from impl.server.services import Services, master_keys
+from impl.server.start import NodeConfig
+from impl.server.stopping import StopSignals, first_of
+from impl.services.admin.audit_log import AuditLog
+from impl.services.jobs.delivery import DeliveryClient
+from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.service import VolumeService
+from impl.workers.pool import Workers
+
+log = structlog.get_logger("amberio")
+
+
+class Listeners(Protocol):
+    """How clients and other nodes reach a server: sockets (listeners.py), or the simulator's network."""
+
+    def bootstrapping(self, node: Uninitialised) -> AbstractAsyncContextManager[object]:
+        """A context in which other nodes can reach a node that is not initialised yet."""
+
+    async def open(self, server: "Server") -> None:
+        """Serve the server's routes, and accept links to its node. Raises ConfigError."""
+
+    def in_flight(self) -> int:
+        """The number of requests in progress."""
+
+    def close_after_responses(self) -> None:
+        """Keep serving, but close each connection after its next response."""
+
+    async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
+        """Stop accepting, and wait for requests for `drain_s` or until `is_urgent`. Returns the connections cut."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Environment:
+    """Everything that a server gets from outside."""
+
+    node: NodeEnvironment
+    """Clock, randomness, disks and network."""
+    listeners: Listeners
+    access_keys: KeyRing
+    workers: Workers
+    delivery_client: DeliveryClient
+    relay: Callable[[Address, bytes], Awaitable[bytes]]
+    """Posts an operation of the admin API to another node, and returns the body of the response."""
+    audit_directory: Path | None
+    """None keeps the audit log in memory."""
+    spool_directory: Path | None
+    """For temporary files; None is the system's default."""
+    reloads: Reloads
+    stop: StopSignals
+    host: Job
+    """The background work and the metrics of all the above. It starts last, and closes first."""
+
+
+async def start_server(config: NodeConfig, environment: Environment, *, may_migrate: bool = True) -> "Server":
+    """Start a server, which may have to wait for other nodes. Data of an older format is migrated if `may_migrate`.
+
+    Raises ConfigError, DiskFull.
+    """
+    settings, cluster = config.settings, config.agreed.cluster
+    runtime = await start_node(
+        settings, cluster, config.me.node_id, environment.node, environment.listeners.bootstrapping, may_migrate
+    )
+    built: Job = runtime
+    try:
+        server = Server(config, environment, runtime)
+        built = server.jobs
+        await environment.listeners.open(server)
+    except BaseException:
+        await built.close()
+        raise
+    runtime.serve_buckets(
+        server.services.buckets.adopt if settings.s3.enabled else no_bucket, server.services.s3.end_uploads
+    )
+    server.jobs.start()
+    return server
+
+
+class Server(Collector):
+    """A node with its services, all of its HTTP `routes`, its background `jobs`, and its metrics."""
+
+    def __init__(self, config: NodeConfig, environment: Environment, runtime: NodeRuntime) -> None:
+        settings, node = config.settings, runtime.node
+        clock, random = environment.node.clock, environment.node.random
+        self._config = config
+        self._environment = environment
+        self.runtime = runtime
+        self.services = services = Services(
+            node,
+            settings,
+            clock=clock,
+            random=random,
+            access_keys=environment.access_keys,
+            workers=environment.workers,
+            spool_directory=environment.spool_directory,
+        )
+        environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))
+        self.volumes = VolumeService(node, settings.volumes, clock, random, self._volume_trace())
+        log_checks: Checks = {"log": (runtime.log_tier.trouble, "degraded")} if runtime.log_tier else {}
+        self.health = HealthApi({**checks_of(node), **log_checks}, clock)
+
+        self._relay = Relay(node, self._post_to)
+        self._audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
+        self._audit = AuditAdmin(self._audit_log, node.node_id, self._relay, clock)
+        self._rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
+        admin = self._admin_sections()
+        self.routes = self._routes(admin)
+
+        upload_metrics = UploadMetrics(node, runtime.replica, services.s3.upload_meter, clock)
+        self.jobs = JobGroup(
+            runtime,
+            services.s3.jobs(environment.delivery_client),
+            JobGroup(upload_metrics, is_enabled=settings.jobs.upload_metrics),
+            JobGroup(services.table_maintenance, is_enabled=settings.catalog.enabled),
+            JobGroup(services.rotation, is_enabled=settings.jobs.key_rotation),
+            self.volumes,
+            self._audit_log,
+            *(section for section in admin if isinstance(section, Job)),
+            environment.host,
+        )
+
+    def collect(self) -> Iterator[Metric]:
+        """All metrics of the server."""
+        services = self.services
+        for each in (self.jobs, self.health, services.verifier.stages, services.catalog.metrics):
+            yield from each.collect()
+        yield from task_metrics(self.jobs.all_tasks())
+
+    async def shut_down(self) -> None:
+        """Fail the health check while still serving, let requests finish, and close all jobs (see `StopSignals`)."""
+        stop, listeners, failed = self._environment.stop, self._environment.listeners, self.runtime.failed
+        limits = self._environment.reloads.settings.limits
+        self.services.native.draining = self.runtime.liveness.draining = True
+        try:
+            if limits.lame_duck_s and not failed.is_set():
+                log.info("leaving service", lame_duck_s=limits.lame_duck_s)
+                listeners.close_after_responses()
+                await first_of(stop.close, failed, timeout_s=limits.lame_duck_s)
+            log.info("draining", drain_s=limits.drain_s)
+            if cut := await listeners.drain(limits.drain_s, stop.cut.is_set):
+                log.warning("connections cut", count=cut)
+        finally:
+            await self.jobs.close()  # not earlier: a key that is revoked during the drain must stop working, too
+
+    def _admin_sections(self) -> Sequence[object]:
+        """One object for each class in `impl.api.admin.api.SECTIONS`."""
+        settings, environment, services = self._config.settings, self._environment, self.services
+        clock, random = environment.node.clock, environment.node.random
+        runtime, node, relay = self.runtime, self.runtime.node, self._relay
+        durability = DurabilityAdmin(node, runtime.moves, runtime.log_tier, services.keys, services.encryption)
+
+        def problems() -> Sequence[str]:
+            return [*filter(None, (self._audit_log.trouble, *services.rotation.problems(), *durability.problems()))]
+
+        process = NodeProcess(
+            self._config.shared.configuration,
+            environment.reloads,
+            environment.stop,
+            self,
+            environment.listeners.in_flight,
+            problems,
+        )
+        nodes = NodesAdmin(node, runtime.healer, runtime.liveness, process, settings, clock)
+        return (
+            DescriptionAdmin(),
+            IdentityAdmin(node.node_id, settings.s3.region, clock),
+            ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress),
+            MembershipAdmin(node.node_id, runtime.moves),
+            nodes,
+            self._rate_limits,
+            self._audit,
+            TracesAdmin(settings.trace, runtime.flush, relay, clock),
+            VolumesAdmin(self.volumes, relay),
+            BucketsAdmin(node, services.quotas, random),
+            ConfigurationAdmin(node, services.keys, random),
+            durability,
+            EncryptionAdmin(services.rotation, clock, settings.log.retention_s if runtime.log_tier else 0),
+            LifecycleAdmin(services.buckets),
+            LogAdmin(node, runtime.log_tier, services.buckets, services.rotation),
+            SharingAdmin(services.shares),
+        )
+
+    def _routes(self, admin: Sequence[object]) -> tuple[Route, ...]:
+        """All routes, audited and rate-limited; and the pages of the console, which are public."""
+        config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.runtime.node
+        clock, random = self._environment.node.clock, self._environment.node.random
+        for_clients = (
+            metrics_route((self,)),
+            *admin_routes(admin, self._relay),
+            *self.health.routes(),
+            *(ArchiveApi(node, runtime.tiering).routes() if runtime.tiering else ()),
+        )
+        nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), clock, random)
+        in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members
+        for_nodes = (
+            *InternalApi(
+                runtime.replica, runtime.healer, nodes_only, config.agreed.cluster.wanted.total_slots
+            ).routes(),
+            *MembershipApi(node.node_id, node.membership, shared, runtime.liveness, in_flight, nodes_only).routes(),
+            *self._relay.routes(nodes_only),
+        )
+        has_console = settings.console.enabled
+        oversight = Oversight(
+            self._audit, self._rate_limits, audits_objects=settings.audit.objects, has_console=has_console
+        )
+        console = ConsoleApi(settings.s3.region, clock, random).routes() if has_console else ()
+        return (*console, *oversight.around(self.services.routes(for_clients, for_nodes)))
+
+    async def _post_to(self, node_id: str, body: bytes) -> bytes:
+        address = addresses(self._config.settings, self.runtime.node.membership(), [node_id])[node_id]
+        return await self._environment.relay(Address(*address), body)
+
+    def _volume_trace(self) -> Trace | None:
+        if (file := self._config.settings.volumes.trace_file) is None:
+            return None
+        try:
+            return Trace(self._environment.node.disk.open_to_append(file).write, self._config.me.node_id)
+        except OSError as error:
+            raise ConfigError(f"volumes.trace_file is {file}: {error.strerror}; name a writable file") from None
