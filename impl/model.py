@@ -357,7 +357,7 @@ UNPROMISED: Final = Register()
 
 
 class Packed(msgspec.Struct, frozen=True, array_like=True):
-    """A page of what registers have accepted, not yet decoded (impl/storage/packed.py).
+    """A page of what registers have accepted, not yet decoded (impl/storage/listing.py).
 
     `ballots` is a JSON array of paths and their ballots, so equal bytes mean equal ballots; `end` is the last path. If
     heads were asked for, `summaries` stands for them: a line of JSON for each path (impl/summary.py).

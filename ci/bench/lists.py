@@ -40,7 +40,9 @@ def main() -> None:
 async def _pairs(directory: Path) -> list[tuple[float, float]]:
     unused: Any = None
     async with opened(directory) as store:
-        lister = Lister(seen_by("n1", ReplicaSet(("n1",), 1)), store, unused, unused, NoTrace(), timing=Timing())
+        lister = Lister(
+            seen_by("n1", ReplicaSet(("n1",), 1)), store.queries, unused, unused, NoTrace(), timing=Timing()
+        )
         gc.freeze()  # as a node does
         gc.set_threshold(YOUNG_OBJECTS_MAX)
         merged = partial(_merged, lister)

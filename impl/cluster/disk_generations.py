@@ -1,6 +1,6 @@
 """The life of each node, as the links need it: which nodes to admit, and what to record durably before a link is used.
 
-Both ends state their lives as a link opens (impl/storage/disk_generations.py explains lives). Two rules follow:
+Both ends state their lives as a link opens (impl/storage/records.py explains lives). Two rules follow:
 
 - A node in an earlier life than is known here is a lost disk that has come back: none of its messages are accepted.
 - A node's life is recorded before its messages are accepted or requests are sent to it. So if its vote ever counted,
@@ -15,7 +15,7 @@ from impl.cluster.handshake import LinkRefused
 
 
 class Known(Protocol):
-    """What a node's disks know of lives (impl/storage/interface.py)."""
+    """What a node's disks know of lives (impl/storage/records.py)."""
 
     @property
     def disk_generation(self) -> int: ...

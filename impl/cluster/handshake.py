@@ -34,7 +34,7 @@ DETAIL_MAX: Final = 4000
 NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
 DISK_GENERATION_MAX: Final = 2**32
-"""More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/disk_generations.py)."""
+"""More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/records.py)."""
 
 Reason = Literal[
     "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"

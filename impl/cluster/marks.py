@@ -1,9 +1,9 @@
 """High-water marks of all nodes' disks, as known here: they reveal a disk that was replaced by an old copy.
 
-impl/storage/marks.py explains marks. Nodes exchange all marks that they know with each ping and its answer, which are
-the first messages on a link. So even a node that was away knows more than an old copy. A mark that has risen is also
-reported at once, ahead of all votes that rest on the same commit. Marks of other nodes are written to disk about once a
-second.
+impl/storage/watermarks.py explains marks. Nodes exchange all marks that they know with each ping and its answer, which
+are the first messages on a link. So even a node that was away knows more than an old copy. A mark that has risen is
+also reported at once, ahead of all votes that rest on the same commit. Marks of other nodes are written to disk about
+once a second.
 
 A node asks the others whether its own disks are old copies before it does anything else
 (impl/node/startup/bootstrap.py). If none could answer then, it finds out here, and takes those disks out of service. So
@@ -18,7 +18,6 @@ from typing import Final, Protocol
 
 from impl.environment import Clock
 from impl.errors import DiskFull
-from impl.protocol.marks import first_mark
 
 RISE_EVERY_S: Final = 0.005
 """How long a mark stays as it is, at least. The writes of this time are covered once it rises again: with the next one
@@ -26,21 +25,19 @@ after it, or by `keep`."""
 
 
 class Kept(Protocol):
-    """What a node's disks know of marks (impl/storage/interface.py)."""
+    """What a node's disks know of marks (impl/storage/watermarks.py)."""
 
     @property
-    def disk_generation(self) -> int: ...
+    def own(self) -> Mapping[int, int]: ...
     @property
-    def is_restored(self) -> bool: ...
+    def known(self) -> Mapping[str, int]: ...
     @property
-    def marks(self) -> Mapping[int, int]: ...
-    @property
-    def known_marks(self) -> Mapping[str, int]: ...
-    async def keep_marks(self, known: Mapping[str, int]) -> None: ...
+    def restored_at(self) -> int: ...
+    async def persist(self, known: Mapping[str, int]) -> None: ...
 
 
 class Marks:
-    """The marks that one node knows. It decides when those of its own disks rise (impl/storage/interface.py).
+    """The marks that one node knows. It decides when those of its own disks rise (impl/storage/watermarks.py).
 
     `on_old_copies` is called with its own disks that turn out to be old copies. `on_risen` is called when the mark of
     one has risen: the others must learn of it before they get a vote that rests on the same commit. `are_enough`
@@ -65,7 +62,7 @@ class Marks:
         self._node_id = node_id
         self._others = frozenset(others)
         self._kept = kept
-        self._known = dict(kept.known_marks)
+        self._known = dict(kept.known)
 
     def follow(self, others: Collection[str]) -> None:
         """Keep the marks of these nodes, too."""
@@ -73,7 +70,7 @@ class Marks:
 
     def all(self) -> dict[str, int]:
         """All marks by disk name, including this node's own."""
-        return self._known | {f"{self._node_id}/{disk}": mark for disk, mark in self._kept.marks.items()}
+        return self._known | {f"{self._node_id}/{disk}": mark for disk, mark in self._kept.own.items()}
 
     def of(self, node: str) -> dict[str, int]:
         """The marks of another node's disks."""
@@ -103,7 +100,7 @@ class Marks:
     async def keep(self) -> None:
         """Write the known marks of other nodes to the disks, and raise their own if need be; raises AmberioError."""
         with suppress(DiskFull):  # reported by storage/reserve.py; a full disk does not vote meanwhile
-            await self._kept.keep_marks(self._known)
+            await self._kept.persist(self._known)
 
 
 def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozenset[int]:
@@ -112,9 +109,9 @@ def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozens
     After a restore of the whole cluster, any mark from an earlier life counts too: the node that knows it was not
     restored with the others.
     """
-    past = first_mark(kept.disk_generation) if kept.is_restored else 0
-    seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.marks}
-    return frozenset(disk for disk, mark in kept.marks.items() if mark < seen[disk] or 0 < seen[disk] < past)
+    past = kept.restored_at
+    seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.own}
+    return frozenset(disk for disk, mark in kept.own.items() if mark < seen[disk] or 0 < seen[disk] < past)
 
 
 def _node_of(disk: str) -> str:

@@ -5,9 +5,9 @@ from typing import Final
 
 from impl.errors import NeverWritten
 from impl.model import Head, Register
-from impl.storage.interface import ReplicaState
+from impl.storage.digests import Slotlet
 from impl.storage.parts import PartStore
-from impl.storage.slotlets import Slotlet
+from impl.storage.store import Store
 
 SCAN_ROWS: Final = 250
 
@@ -15,19 +15,19 @@ SCAN_ROWS: Final = 250
 class Local:
     """The registers and parts on this node's disks."""
 
-    def __init__(self, store: ReplicaState, parts: PartStore) -> None:
+    def __init__(self, store: Store, parts: PartStore) -> None:
         self._store = store
         self._parts = parts
 
     async def register(self, slot: int, path: str) -> Register:
         """The register of a path; unpromised if this node has no record of it."""
-        return await self._store.read(path)
+        return await self._store.registers.read(path)
 
     async def live_heads(self, prefix: str) -> AsyncIterator[tuple[str, Head]]:
         """The paths with this prefix that are not deleted here, with their heads. Other nodes may have newer ones."""
         after, has_more = None, True
         while has_more:
-            rows = await self._store.scan(prefix, after, SCAN_ROWS, with_tombstones=False)
+            rows = await self._store.queries.scan(prefix, after, SCAN_ROWS, with_tombstones=False)
             for path, register in rows.registers:
                 if register.head is not None and not register.head.deleted:
                     yield path, register.head
@@ -46,8 +46,8 @@ class Local:
 
     async def slotlets(self, slot: int, prefix_len: int) -> Sequence[Slotlet]:
         """Digests of a slot's heads by hash prefix."""
-        return await self._store.slotlets(slot, prefix_len)
+        return await self._store.queries.slotlets(slot, prefix_len)
 
     async def heads(self, slot: int, prefixes: Sequence[str]) -> Sequence[tuple[str, Head]]:
         """The heads of a slot under these hash prefixes."""
-        return await self._store.heads(slot, prefixes)
+        return await self._store.queries.heads(slot, prefixes)

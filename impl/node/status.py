@@ -12,7 +12,7 @@ from impl.model import DiskStatus
 from impl.node.membership.addresses import described
 from impl.node.quorums import Quorums
 from impl.protocol.retention import QuorumTime
-from impl.storage.interface import Health
+from impl.storage.disks import DiskSet
 from impl.storage.reserve import Room
 
 
@@ -31,7 +31,7 @@ class Status:
     def __init__(
         self,
         settings: Settings,
-        store: Health,
+        disks: DiskSet,
         room: Room,
         liveness: Liveness,
         peers: Peers,
@@ -43,7 +43,7 @@ class Status:
         self._slots_behind = slots_behind
         self._settings = settings
         self.epochs = epochs
-        self._store = store
+        self._disks = disks
         self._room = room
         self._liveness = liveness
         self._peers = peers
@@ -64,7 +64,7 @@ class Status:
     def disks(self) -> Mapping[int, DiskStatus]:
         """The status of each disk of this node, by number."""
         full = self._room.full
-        return {disk: _of_disk(is_up, disk in full) for disk, is_up in self._store.health.items()}
+        return {disk: _of_disk(is_up, disk in full) for disk, is_up in self._disks.health.items()}
 
     def catching_up(self) -> str | None:
         """What this node has yet to recover after the loss of a disk. Meanwhile, no other must be stopped."""

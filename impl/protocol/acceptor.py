@@ -4,11 +4,12 @@ A step is `(register, message) -> Step`: the new register, whether the step was 
 makes register and event durable together, and only then answers.
 """
 
+from collections.abc import Iterable, Mapping
 from typing import TypedDict
 
 import msgspec
 
-from impl.model import Ballot, Head, Register, ReplicaSet
+from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, vacant
 from impl.protocol import events
 from impl.protocol.change import Change, Result, described
 from impl.protocol.messages import Accept, Prepare, Read, State
@@ -194,3 +195,18 @@ def _refuse(register: Register, step: str, ballot: Ballot, path: str, cause: str
 
 def _causes(cause: str) -> tuple[str, ...]:
     return (cause,) if cause else ()
+
+
+def raised_floor(floor: Register, left: Register) -> Register:
+    """The floor of a slot after forgetting a path: the higher promise, and the higher generation."""
+    generations = [register.head.generation for register in (floor, left) if register.head is not None]
+    return Register(max(floor.promised, left.promised), NO_BALLOT, vacant(max(generations, default=0)))
+
+
+def raised_floors(floors: Mapping[int, Register], left: Iterable[tuple[int, Register]]) -> dict[int, Register]:
+    """The new floors of the slots in `left`, each covering the registers that are given for it."""
+    raised: dict[int, Register] = {}
+    for slot, register in left:
+        floor = raised.get(slot) or floors.get(slot, UNPROMISED)
+        raised[slot] = raised_floor(floor, register)
+    return raised

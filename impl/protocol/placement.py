@@ -1,7 +1,7 @@
 """Which nodes hold a slot, and on which of their disks. Pure.
 
 The table is computed at first init, and persisted (first wins); after that, only moves change it (membership.py). A
-node's set of disks never changes (impl/storage/membership.py).
+node's set of disks never changes (impl/storage/disk_labels.py).
 
 Weighted rendezvous hashing (highest random weight; Schindelhauer and Schomaker's logarithmic method for weights): each
 node scores -weight / ln(u) with u drawn from a hash of (slot, node), the highest scores win. So a node's share follows
@@ -51,11 +51,13 @@ def homes(slot: int, sites: Sequence[Site], width: int) -> tuple[str, ...]:
     return tuple(chosen)
 
 
-def deal(node_id: str, weights: Mapping[int, float], total_slots: int) -> tuple[int, ...]:
+def place_on_disks(node_id: str, weights: Mapping[int, float], total_slots: int) -> tuple[int, ...]:
     """slot -> the number of the node's disk that keeps it; `weights` maps disk numbers to weights.
 
     Every slot has a disk, even if the node holds no replica of it: parts for other nodes may pass through.
     """
+    if len(weights) == 1:
+        return tuple(weights) * total_slots
     sites = [Site(f"{node_id}/{disk}", "", weight) for disk, weight in sorted(weights.items())]
     disks = {site.node_id: disk for site, disk in zip(sites, sorted(weights), strict=True)}
     return tuple(disks[max(sites, key=lambda site: _score(slot, site)).node_id] for slot in range(total_slots))

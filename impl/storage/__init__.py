@@ -1,1 +1,1 @@
-"""What a node keeps on its disk: registers in SQLite, parts in files, the layout that holds both."""
+"""What a node stores on its disks: registers (start at `store.py`), and the parts of bodies (`parts.py`)."""

@@ -9,67 +9,61 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import Final
 
-import structlog
-
 from impl.errors import AmberioError, DiskFull
-from impl.storage.engine import as_error
-from impl.storage.steps import Job
-from impl.storage.workers import Writer
+from impl.protocol.acceptor import raised_floors
+from impl.storage.disks import DataDisk
+from impl.storage.engine import PROMISED, WATERMARK, Batch, Put, as_error
+from impl.storage.steps import PendingStep
+from impl.storage.watermarks import StoredWatermarks
+from impl.trace import Tracer
 
 QUEUE_JOBS_MAX: Final = 8192
 GROUP_JOBS_MAX: Final = 1024
 QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024
-
-log = structlog.get_logger(__name__)
+PROMISED_BLOCK: Final = 2**16
+"""The counter PROMISED is raised by this much at a time, so that few commits write it."""
 
 
 class GroupCommits:
-    """The commit queue of one disk. Call `start` before `add`.
+    """The commit queue of one disk.
 
     `publish` gets each group that is on disk, and how long its sync took in seconds. `refuse` gets the jobs that
     failed, the error, and whether to retry those that may use the disk's reserve. Both must call `left` for each job.
-    `warn` gets errors that occur between commits.
     """
 
     def __init__(
         self,
-        publish: Callable[[list[Job], float], None],
-        refuse: Callable[[list[Job], AmberioError, bool], None],
-        warn: Callable[[AmberioError], None],
+        loop: asyncio.AbstractEventLoop,
+        disk: DataDisk,
+        watermarks: StoredWatermarks,
+        tracer: Tracer,
+        *,
+        is_tiered: Callable[[str], bool],
+        publish: Callable[[DataDisk, list[PendingStep], float], None],
+        refuse: Callable[[DataDisk, list[PendingStep], AmberioError, bool], None],
     ) -> None:
+        self._loop = loop
+        self._disk = disk
+        self._watermarks = watermarks
+        self._tracer = tracer
+        self._is_tiered = is_tiered
         self._publish = publish
         self._refuse = refuse
-        self._warn = warn
-        self.prune = 0
-        """The trace has all events up to this number; the next commit deletes them."""
-        self.mark = 0
-        """The next commit sets the disk's high-water mark to this (marks.py); 0 leaves it as it is."""
         self.jobs = 0
         self.size_bytes = 0
-        self._outgoing: list[Job] = []
+        self._outgoing: list[PendingStep] = []
         self._is_scheduled = False
         self._is_committing = False
         self._is_disk_full = False
-        self._is_stopped = False
-        self._planned: asyncio.TimerHandle | None = None
         self._idle = asyncio.Event()
         self._idle.set()
-        self._loop: asyncio.AbstractEventLoop
-        self._writer: Writer
-        self._before: Callable[[], None]
-
-    def start(self, loop: asyncio.AbstractEventLoop, writer: Writer, before: Callable[[], None]) -> None:
-        """Start committing; `before` is called before each commit."""
-        self._loop = loop
-        self._writer = writer
-        self._before = before
 
     @property
     def is_full(self) -> bool:
         """Has the queue reached its limit of jobs or bytes?"""
         return self.jobs >= QUEUE_JOBS_MAX or self.size_bytes >= QUEUE_BYTES_MAX
 
-    def add(self, job: Job) -> None:
+    def add(self, job: PendingStep) -> None:
         """Append a step to the queue."""
         self.jobs += 1
         self.size_bytes += job.size_bytes
@@ -79,73 +73,75 @@ class GroupCommits:
             self._is_scheduled = True
             self._loop.call_soon(self._commit_next)
 
-    def left(self, job: Job) -> None:
+    def left(self, job: PendingStep) -> None:
         """Remove a job that was published or refused from the totals."""
         self.jobs -= 1
         self.size_bytes -= job.size_bytes
 
     async def idle(self) -> None:
         """Wait until the queue is empty."""
-        await self._idle.wait()
-
-    def plan_checkpoint(self) -> None:
-        """After a commit: make a checkpoint when the engine asks for one."""
-        in_s = None if self._is_stopped else self._writer.checkpoint_in_s
-        if in_s == 0:
-            self._checkpoint()
-        elif in_s is not None and self._planned is None:
-            self._planned = self._loop.call_later(in_s, self._checkpoint)
-
-    def stop(self) -> None:
-        """Begin no more checkpoints."""
-        self._is_stopped = True
-        self._cancel_checkpoint()
-
-    def _cancel_checkpoint(self) -> None:
-        if self._planned is not None:
-            self._planned.cancel()
-            self._planned = None
-
-    def _checkpoint(self) -> None:
-        self._cancel_checkpoint()
-        self._writer.checkpoint(self._loop).add_done_callback(self._after_checkpoint)
+        while self.jobs:
+            await self._idle.wait()
 
     def _commit_next(self) -> None:
         """Commit all steps decided since the last commit began, as one group."""
         self._is_scheduled = False
         self._is_committing = True
-        self._before()
+        self._tracer.flush()
+        watermark, prune = self._watermarks.next_of(self._disk), self._disk.last_traced
         count = GROUP_JOBS_MAX
         if self._is_disk_full:  # steps that a full disk still takes must not fail with the others
             count = len(tuple(next(groupby(self._outgoing[:count], key=lambda job: job.may_use_reserve))[1]))
         group, self._outgoing = self._outgoing[:count], self._outgoing[count:]
-        committed = self._writer.commit(self._loop, group, self.prune, self.mark)
-        committed.add_done_callback(lambda done: self._after_commit(group, done))
+        committed = self._disk.in_writer(lambda: self._write(group, prune, watermark))
+        committed.add_done_callback(lambda done: self._after_commit(group, watermark, done))
 
-    def _after_commit(self, group: list[Job], committed: asyncio.Future[float]) -> None:
+    def _after_commit(self, group: list[PendingStep], watermark: int, committed: asyncio.Future[float]) -> None:
         self._is_committing = False
         cause = committed.exception()
         if cause is None:
             self._is_disk_full = self._is_disk_full and all(job.may_use_reserve for job in group)
-            self._publish(group, committed.result())
-            self.plan_checkpoint()
+            if any(job.step.taken for job in group):
+                self._watermarks.committed(self._disk, watermark)
+            self._publish(self._disk, group, committed.result())
+            self._disk.plan_checkpoint()
         else:
             lost, self._outgoing = [*group, *self._outgoing], []
             error = as_error(cause)
             self._is_disk_full = isinstance(error, DiskFull)
             # retry the steps that the disk would have taken without the others
             is_mixed = self._is_disk_full and not all(job.may_use_reserve for job in group)
-            self._refuse(lost, error, is_mixed and self._writer.has_reserve)
+            self._disk.fail_if_fatal(error)
+            self._refuse(self._disk, lost, error, is_mixed and self._disk.reserve is not None)
         if self._outgoing and not self._is_committing and not self._is_scheduled:
             self._commit_next()
         elif not self.jobs:
             self._idle.set()
 
-    def _after_checkpoint(self, made: asyncio.Future[None]) -> None:
-        """If a checkpoint has failed, the log is still durable; the next commit tries again."""
-        cause = made.exception()
-        if cause is None:
-            return
-        error = as_error(cause)
-        log.warning("the log could not be copied back", error=str(error))
-        self._warn(error)
+    def _write(self, group: list[PendingStep], prune: int, watermark: int) -> float:
+        """Make a group durable, in the writer thread; returns the seconds that the sync took."""
+        state = self._disk.state
+        # only the last state of each path is worth writing
+        newest = {job.path: job for job in group if job.step.taken}
+        if not newest:
+            return 0.0
+        kept = [job for job in newest.values() if not job.step.forgets]
+        traced = [job for job in group if job.encoded]
+        for number, job in enumerate(traced, self._disk.last_event + 1):
+            job.number = number
+        events = [(job.number, job.encoded) for job in traced]
+        left = [(job.slot, job.step.register) for job in group if job.step.forgets and job.step.register.promised]
+        gone = [job.path for job in newest.values() if job.step.forgets]
+        numbers = {WATERMARK: watermark} if watermark else {}
+        promised_round = max(job.step.register.promised.round for job in newest.values())
+        if promised_round > state.number(PROMISED):
+            numbers[PROMISED] = promised_round + PROMISED_BLOCK
+        batch = Batch(
+            puts=[Put(job.path, job.slot, job.step.register, self._is_tiered(job.path)) for job in kept],
+            gone=gone,
+            floors=raised_floors(state.floors, left),  # with `gone`, so that a promise is never missing
+            events=events,
+            prune=prune if events else 0,  # the last event stays until there is a newer one, for `View.scan`
+            numbers=numbers,
+        )
+        return self._disk.write(batch, lambda: all(job.may_use_reserve for job in group))

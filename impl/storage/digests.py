@@ -3,57 +3,108 @@
 A digest is the XOR of a hash of each path with the ballot accepted there. So a commit updates it with two hashes, in
 any order. If two digests differ, one replica has accepted something that the other has not. The probability that slots
 which differ have equal digests is 2**-64.
+
+*Slotlets* are finer digests, computed on demand for tools that compare replicas through the internal API.
 """
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
+from itertools import chain, islice
 from typing import Final
 
+import msgspec
 import xxhash
 
-from impl.errors import NotReady
-from impl.model import Ballot
+from impl.errors import AmberioError, NotReady
+from impl.model import Ballot, Register, head_digest
+from impl.storage.disks import DataDisk, DiskSet
+from impl.storage.engine import CorruptPages, as_error
 
-ROW_CONCURRENCY: Final = 1000
+CANCEL_CHECK_ROWS: Final = 1000
 _hash: Final = xxhash.xxh3_64_intdigest
 
 
 class SlotDigests:
-    """The digests of one node's slots. A slot in which nothing is accepted has digest 0, and is left out.
+    """The digests of a node's slots. A slot in which nothing is accepted has digest 0, and is left out.
 
-    They are not available before `load`. What was accepted before this start can be added after what is accepted since,
-    as order does not matter.
+    What a disk held at the start is added in the background, as a million registers take seconds. Commits can go on
+    meanwhile, as order does not matter.
     """
 
-    def __init__(self) -> None:
-        self._digests: dict[int, int] = {}
-        self._is_loaded = False
+    def __init__(self, disks: DiskSet) -> None:
+        self._disks = disks
+        self._digests: dict[DataDisk, dict[int, int]] = {disk: {} for disk in disks.all}
+        self._loaded: set[DataDisk] = set()
+        self._closing: set[DataDisk] = set()
+        self._threads = {disk: ThreadPoolExecutor(1, "registers-counter") for disk in disks.all}
+        self._computing: dict[DataDisk, asyncio.Future[dict[int, int]]] = {}
 
-    def load(self, at_start: Mapping[int, int]) -> None:
-        """Add what had been accepted when this process started."""
-        for slot, digest in at_start.items():
-            self._digests[slot] = self._digests.get(slot, 0) ^ digest
-        self._is_loaded = True
-
-    def clear(self) -> None:
-        """Start again from nothing."""
-        self._digests.clear()
-        self._is_loaded = False
+    def all(self) -> Mapping[int, int]:
+        """The digest of each slot in service that has one. Raises NotReady while they are being computed."""
+        serving = self._disks.serving
+        if not self._loaded.issuperset(serving):
+            raise NotReady("this node is still computing the digests of its slots; try again later")
+        return {slot: digest for disk in serving for slot, digest in self._digests[disk].items() if digest}
 
     def change(self, path: str, slot: int, before: Ballot, after: Ballot) -> None:
         """Update the digest of a slot after a register has accepted another ballot."""
         if before != after:
-            self._flip(slot, path, before)
-            self._flip(slot, path, after)
+            digests = self._digests[self._disks.by_slot[slot]]
+            digests[slot] = digests.get(slot, 0) ^ digest_of([(path, ballot) for ballot in (before, after) if ballot])
 
-    def all(self) -> Mapping[int, int]:
-        """The digest of each slot that has one. Raises NotReady until what is on disk has been counted."""
-        if not self._is_loaded:
-            raise NotReady("this node still counts what it has accepted; compare with it in a while")
-        return {slot: digest for slot, digest in self._digests.items() if digest}
+    def compute(self, loop: asyncio.AbstractEventLoop, disk: DataDisk) -> None:
+        """Compute the digests of a disk from its rows. Call it while nothing is being committed there."""
+        self._digests[disk].clear()
+        self._loaded.discard(disk)
+        if not disk.engine.has_snapshots:
+            self._load(disk, slot_digests(disk.engine.accepted()))
+            return
+        view = disk.engine.open_view()
+        try:
+            accepted = view.accepted()
+            first = list(islice(accepted, 1))  # this opens a snapshot from before the next commit
+        except AmberioError:
+            view.close()
+            raise
 
-    def _flip(self, slot: int, path: str, ballot: Ballot) -> None:
-        if ballot:
-            self._digests[slot] = self._digests.get(slot, 0) ^ digest_of([(path, ballot)])
+        def read() -> dict[int, int]:
+            with closing(view):
+                return slot_digests(chain(first, accepted), lambda: disk in self._closing)
+
+        self._computing[disk] = loop.run_in_executor(self._threads[disk], read)
+        self._computing[disk].add_done_callback(partial(self._computed, disk))
+
+    async def close(self, disk: DataDisk) -> None:
+        """Abandon a computation in progress."""
+        self._closing.add(disk)
+        if disk in self._computing:
+            await asyncio.wait((self._computing[disk],))
+        self._threads[disk].shutdown(wait=False)
+
+    def _computed(self, disk: DataDisk, computing: asyncio.Future[dict[int, int]]) -> None:
+        if disk in self._closing or computing.cancelled() or computing is not self._computing[disk]:
+            return
+
+        def check_repair(repair: asyncio.Future[None]) -> None:
+            if not repair.cancelled() and (cause := repair.exception()) is not None:
+                disk.translate(cause)
+
+        error = computing.exception()
+        if error is None:
+            self._load(disk, computing.result())
+        elif isinstance(error, CorruptPages):
+            disk.repaired().add_done_callback(check_repair)  # a successful one ends with `compute`
+        else:
+            disk.fail_if_fatal(as_error(error))
+
+    def _load(self, disk: DataDisk, computed: Mapping[int, int]) -> None:
+        digests = self._digests[disk]
+        for slot, digest in computed.items():
+            digests[slot] = digests.get(slot, 0) ^ digest
+        self._loaded.add(disk)
 
 
 def digest_of(accepted: Iterable[tuple[str, Ballot]]) -> int:
@@ -64,11 +115,38 @@ def digest_of(accepted: Iterable[tuple[str, Ballot]]) -> int:
     return digest
 
 
-def counted(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool] = lambda: False) -> dict[int, int]:
+def slot_digests(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool] = lambda: False) -> dict[int, int]:
     """Compute digests from the rows of `engine.View.accepted`. Stops early if `is_over`."""
     digests: dict[int, int] = {}
     for number, (slot, text) in enumerate(accepted):
         digests[slot] = digests.get(slot, 0) ^ _hash(text.encode())
-        if not number % ROW_CONCURRENCY and is_over():
+        if not number % CANCEL_CHECK_ROWS and is_over():
             break
     return digests
+
+
+class Slotlet(msgspec.Struct, frozen=True):
+    """The heads of a slot whose path's hash begins with `prefix`: how many, and a digest over all of them."""
+
+    prefix: str
+    digest: str
+    objects: int
+
+
+def path_hash(path: str) -> str:
+    """The hash that groups paths: xxh3_64 in hex."""
+    return xxhash.xxh3_64_hexdigest(path.encode())
+
+
+def slotlets_of(registers: Iterable[tuple[str, Register]], prefix_len: int) -> list[Slotlet]:
+    """Digests of registers by the first `prefix_len` digits of the hash of their paths; in order."""
+    digests: dict[str, xxhash.xxh3_64] = {}
+    counts: dict[str, int] = {}
+    for path, register in registers:
+        if register.head is None or register.head.is_vacant:
+            continue
+        prefix = path_hash(path)[:prefix_len]
+        digest = digests.setdefault(prefix, xxhash.xxh3_64())
+        digest.update(f"{path}\0{head_digest(register.head)}\0".encode())
+        counts[prefix] = counts.get(prefix, 0) + 1
+    return [Slotlet(prefix, digests[prefix].hexdigest(), counts[prefix]) for prefix in sorted(digests)]

@@ -1,451 +1,404 @@
-"""The registers of a node with several disks: each slot is on one of them, and each disk is a `RegisterStore`.
+"""The disks of a node. `DataDisk` runs transactions and queries on one; `DiskSet` routes slots to them.
 
-So each disk has its own lock, database, writer and group commit, and a slow disk delays only its own slots. What
-belongs to the node rather than to a slot is kept safe across all disks:
+Each disk has its own engine, writer thread and reader thread, so a slow disk delays only its own slots.
 
-- *Which disk is which*, and that none has been emptied unnoticed: `membership.py`.
-- *Incarnation*: one more than the highest that any disk has recorded. Each disk's events are those of the last start
-  that it recorded. So after a crash before all disks had recorded a start, the events on the others belong to a trace
-  that is already complete.
-- *Ballot rounds*: above those on any disk. A block is handed out once one disk has recorded it durably, and all disks
-  that can record it do. One suffices, as a start reads all disks: `membership.py` detects an empty disk, which may have
-  been the only one with the record.
-- *Events*: each disk numbers its own, and commits them together with their state; see `trace.complete`.
-
-**A disk that fails** (a write or fsync failed, so its contents are unknown) is out of service until the node restarts:
-its slots are not voted for, read or listed, so to the protocol it is an acceptor that is down. The other disks go on,
-as none of their answers depend on it. When the last one fails the node stops. A full disk refuses only writes.
+A disk on which a write or fsync has failed has unknown contents, and is out of service until the node restarts. Its
+slots are not voted for, read or listed, so to the protocol it is an acceptor that is down. The other disks continue;
+when the last one fails, the node stops. A full disk refuses only writes.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from functools import partial
-from pathlib import Path
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TypeVar
 
-import msgspec
 import structlog
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.errors import AmberioError
-from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, slot_of
-from impl.protocol import events
-from impl.protocol.placement import deal
-from impl.storage.disk_generations import next_incarnation
-from impl.storage.interface import Rising, Store
-from impl.storage.listing import SCAN_BYTES_MAX, merged
-from impl.storage.membership import Configured, Membership, judge, renewed
-from impl.storage.metrics import StoreMetrics
-from impl.storage.packed import unpacked
-from impl.storage.slotlets import Slotlet
-from impl.storage.steps import Committed, Decide, Done, Found, Recover, T
-from impl.storage.store import RegisterStore
-from impl.storage.walks import Checked, WithParts, together
-from impl.trace import Tracer
+from impl.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
+from impl.model import TOTAL_SLOTS, slot_of
+from impl.protocol.placement import place_on_disks
+from impl.storage.disk_labels import ConfiguredDisk, DiskEntry, DiskLabel, DiskNumbers, identify
+from impl.storage.engine import (
+    DISK_GENERATION,
+    INCARNATION,
+    Batch,
+    CorruptPages,
+    CorruptRow,
+    CorruptRows,
+    DiskState,
+    Engine,
+    FilesRemoved,
+    View,
+    Waiting,
+    as_error,
+    unless_corrupt,
+)
+from impl.storage.layout import replacement
+from impl.storage.reserve import Reserve
+
+T = TypeVar("T")
+OnCorrupt = Callable[[str], object]
+"""Receives the path of a corrupt row."""
+OnRepaired = Callable[["DataDisk", Sequence[str], Waiting], None]
+"""Receives the disk, the paths whose registers a rebuild has lost, and by how much the archive backlog shrank."""
 
 log = structlog.get_logger(__name__)
 
 
-def join(
-    node_id: str, configured: Sequence[Configured], stores: Sequence[RegisterStore], total_slots: int
-) -> tuple[Store, tuple[Path, ...]]:
-    """Combine the stores of a node's disks into one; also returns the directory of each slot's disk.
+@dataclass(frozen=True)
+class StoreOptions:
+    """What a store needs to know of its node."""
 
-    An empty disk that replaces another stays empty until the node begins a new life with it (`initialise`). Raises
-    ConfigError if these are not the node's disks; DiskFull.
-    """
-    claims = [store.claim() for store in stores]
-    membership = judge(node_id, configured, claims)
-    for store, disk in zip(stores, membership.disks, strict=True):
-        store.disk = disk
-    known = [(store, claim) for store, claim in zip(stores, claims, strict=True) if store.disk not in membership.fresh]
-    for store, claim in known:
-        if (claim.disk, claim.listed) != (store.disk, membership.listed) and len(stores) > 1:
-            store.be(store.disk, membership.listed, is_finalized=claim.is_finalized)
-    for store, claim in known:
-        if not claim.is_finalized:
-            store.be(store.disk, membership.listed, is_finalized=True)
-    disk_generation = max(store.disk_generation for store in stores)
-    for store in stores:
-        if 0 < store.disk_generation < disk_generation:
-            store.initialise(disk_generation, ())  # a crash came before all disks had recorded it
-    disk_of_slot = dealt(node_id, membership, total_slots)
-    directories = {disk: place.path for disk, place in zip(membership.disks, configured, strict=True)}
-    paths = tuple(directories[disk] for disk in disk_of_slot)
-    if len(stores) == 1:
-        return stores[0], paths
-    return Disks({store.disk: store for store in stores}, disk_of_slot, membership), paths
+    node_id: str
+    cache_bytes: int
+    total_slots: int = TOTAL_SLOTS
+    is_tiered: Callable[[str], bool] = lambda path: False
+    """Does this path go to the archive?"""
+    is_only_copy: Callable[[], bool] = lambda: False
+    """True while no other node has a replica of any slot. A corrupt row is then lost for good, and lists omit it."""
+
+    def slot_of(self, path: str) -> int:
+        return slot_of(path, self.total_slots)
 
 
-def dealt(node_id: str, membership: Membership, total_slots: int) -> tuple[int, ...]:
-    """The number of the disk that keeps each slot, indexed by slot."""
-    return deal(node_id, {disk.disk: disk.weight for disk in membership.listed}, total_slots)
-
-
-class Disks(Collector):
-    """Implements `interface.Store`, which documents it, for several disks.
-
-    `stores` is keyed by disk number; `disk_of_slot` has a disk number for each slot.
-    """
+class DataDisk:
+    """One disk: its engine, the threads that use it, and whether it is in service."""
 
     def __init__(
-        self, stores: Mapping[int, RegisterStore], disk_of_slot: Sequence[int], membership: Membership
+        self, engine: Engine, options: StoreOptions, weight: float = 1.0, reserve: Reserve | None = None
     ) -> None:
-        self._stores = dict(sorted(stores.items()))
-        self._all = tuple(self._stores.values())
-        self._by_slot = tuple(self._stores[disk] for disk in disk_of_slot)
-        self.slots = {disk: disk_of_slot.count(disk) for disk in self._stores}
-        self._membership = membership
-        self.counted = max(store.counted for store in self._all)
-        self.disk_generation = max(store.disk_generation for store in self._all)
-        self.disk_generations: Mapping[str, int] = {}
-        for store in self._all:
-            self.disk_generations = _latest(self.disk_generations, store.disk_generations)
-        self.incarnation = next_incarnation(self.counted, self.disk_generation)
-        self.failed = asyncio.Event()
-        self.metrics: Collector = self
-        self.digests = self
-        self.backlog = self._all[0].backlog
-        self._rounds = max(store.rounds for store in self._all)
-        self._counters = StoreMetrics(self)
-        for disk, store in self._stores.items():
-            store.incarnation = self.incarnation
-            store.metrics = self._counters
-            store.backlog = self.backlog
-            store.scan_bytes_max = SCAN_BYTES_MAX // len(self._all)  # together they are one answer
-            store.when_failed = partial(self._one_failed, disk)
-
-    def _one_failed(self, disk: int) -> None:
-        self._stores[disk].failed.set()
-        left = [other for other, store in self._stores.items() if not store.is_failed]
-        log.critical("a disk of this node is out of service", disk=disk, slots=self.slots[disk], disks_left=len(left))
-        if not left:
-            self.failed.set()
+        """Take over an open engine; `reserve` is the space kept for deletes. Raises Damaged, InternalError."""
+        self.engine = engine
+        self.directory = engine.place.parent
+        self.weight = weight
+        self.reserve = reserve
+        try:
+            self.state = engine.state()
+            """As of the last commit."""
+        except AmberioError as error:
+            engine.abandon()
+            if isinstance(error, CorruptPages):
+                raise Damaged(f"{engine.place}: is damaged: {error}; {replacement(self.directory)}") from error
+            raise
+        self.number = self.label.disk
+        """Its number within the node; an empty disk gets one when it joins a `DiskSet`."""
+        self.last_event = 0
+        """The number of the last committed event. The writer numbers events, so a failed commit leaves no gap."""
+        self.last_traced = 0
+        """The trace has all events up to this number; the next group commit deletes them."""
+        self.is_failed = False
+        self.refusal: AmberioError | None = None
+        """What every step and query fails with, once the disk has failed or is closed."""
+        self._options = options
+        self._writer = ThreadPoolExecutor(1, "registers-writer")
+        self._reader = ThreadPoolExecutor(1, "registers-reader")
+        self._repairing: asyncio.Future[None] | None = None
+        self._checkpoint_timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
 
     @property
-    def is_initialised(self) -> bool:
-        return all(store.is_initialised for store in self._all)
-
-    def is_lost(self, slot: int) -> bool:
-        return self._by_slot[slot].is_lost(slot)
+    def disk_generation(self) -> int:
+        """The disk generation of the node as recorded here; 0 on an empty disk."""
+        return self.state.number(DISK_GENERATION)
 
     @property
-    def behind(self) -> frozenset[int]:
-        return frozenset().union(*(store.behind for store in self._all))
+    def label(self) -> DiskLabel:
+        """What the disk records about its identity."""
+        number = self.state.number
+        is_used = number(INCARNATION) > 0 or self.disk_generation > 0
+        return DiskLabel(number("disk"), number("is_finalized") == 1, is_used, self.state.disks)
 
-    def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
-        """Begin this life, one disk after the other.
+    def labelling(self, listed: Sequence[DiskEntry], *, is_finalized: bool) -> Batch:
+        """The transaction that records which of the listed disks this is."""
+        return Batch(numbers={"disk": self.number, "is_finalized": int(is_finalized)}, disks=tuple(listed))
 
-        After a crash between two disks, one is still empty. The node then begins yet another life, or the next start
-        records this one there (`join`).
+    def write_before_start(self, batch: Batch) -> None:
+        """Commit in the calling thread; raises DiskFull, InternalError."""
+        unless_corrupt(lambda: self.engine.commit(batch), self._rebuild)
+        self.state = self.state.after(batch)
+
+    def start(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        on_corrupt: OnCorrupt,
+        on_repaired: OnRepaired,
+        on_failed: Callable[["DataDisk"], None],
+    ) -> None:
+        """Start serving. The callbacks run on the event loop."""
+        self._loop = loop
+        self._on_corrupt = on_corrupt
+        self._on_repaired = on_repaired
+        self._on_failed = on_failed
+        self._view = self.engine.open_view()
+
+    async def close(self) -> None:
+        """Wait for the threads, then close the engine."""
+        # a closed engine would fail a late step, and that would count as a failure of the disk
+        self.refusal = self.refusal or NotReady("the node is stopping; ask another node")
+        self._is_closed = True
+        self._cancel_checkpoint()
+        await self.in_writer(lambda: None)
+        self._writer.shutdown()
+        await self.in_reader(lambda view: view.close())
+        self._reader.shutdown()
+        if self.is_failed:
+            self.engine.abandon()  # a checkpoint would trust a disk that has failed
+        else:
+            self.engine.close()
+
+    def abandon(self) -> None:
+        """Close without writing anything, as a kill would."""
+        self._is_closed = True
+        self._cancel_checkpoint()
+        self.engine.abandon()
+
+    # -- queries and transactions
+
+    def in_reader(self, query: Callable[[View], T]) -> asyncio.Future[T]:
+        """Run a query on the reader's view, which sees the last commit; fails as the engine does."""
+        return self._loop.run_in_executor(self._reader, query, self._view)
+
+    def in_writer(self, call: Callable[[], T]) -> asyncio.Future[T]:
+        """Run `call` in the writer thread, so between other commits; fails as the engine does."""
+        return self._loop.run_in_executor(self._writer, call)
+
+    async def query(self, query: Callable[[View], T]) -> T:
+        """`in_reader`, with the error handling of `run`."""
+        return await self.run(lambda: self.in_reader(query))
+
+    async def commit(self, change: Callable[[DiskState], Batch]) -> None:
+        """Commit the batch that `change` makes of the latest state, as a transaction of its own."""
+        try:
+            await self.run(lambda: self.in_writer(lambda: self.write(change(self.state))))
+        except AmberioError as error:
+            self.fail_if_fatal(error)  # unlike a failed read
+            raise
+        self.plan_checkpoint()  # or the log of an idle node would grow with each counter
+
+    async def run(self, begin: Callable[[], asyncio.Future[T]]) -> T:
+        """Await work on the engine; if it hits corrupt pages, repair them and retry once. Raises only AmberioError."""
+        if self.refusal is not None:
+            raise self.refusal
+        try:
+            try:
+                return await begin()
+            except CorruptPages:
+                await asyncio.shield(self.repaired())
+            return await begin()
+        except CorruptRows as error:
+            self.report_corrupt(error.rows)
+            raise NotReady(f"{error}; they are recovered from other replicas") from error
+        except Exception as error:
+            raise self.translate(error) from error
+
+    def write(self, batch: Batch, may_use_reserve: Callable[[], bool] = lambda: True) -> float:
+        """Commit, in the writer thread; returns the seconds that the sync took."""
+        commit_s = unless_corrupt(lambda: self._write_freeing_space(batch, may_use_reserve), self.repair)
+        self.state = self.state.after(batch)
+        self.last_event += len(batch.events)
+        return commit_s
+
+    def _write_freeing_space(self, batch: Batch, may_use_reserve: Callable[[], bool]) -> float:
+        """Commit; on a full disk, retry with the space of the log, and then with that of the reserve if allowed."""
+        engine = self.engine
+        try:
+            return engine.commit(batch)
+        except DiskFull:
+            if self.reserve is None:
+                raise
+        try:
+            engine.free_space()
+            return engine.commit(batch)
+        except DiskFull:
+            if not may_use_reserve():
+                raise
+        with self.reserve.lent():
+            engine.free_space()
+            try:
+                return engine.commit(batch)
+            finally:
+                engine.free_space()
+
+    # -- checkpoints
+
+    def plan_checkpoint(self) -> None:
+        """After a commit: schedule a checkpoint if the engine asks for one."""
+        if self._is_closed:
+            return
+        in_s = self.engine.checkpoint_in_s(None if self.reserve is None else self.reserve.log_bytes_max)
+        if in_s == 0:
+            self._checkpoint()
+        elif in_s is not None and self._checkpoint_timer is None:
+            self._checkpoint_timer = self._loop.call_later(in_s, self._checkpoint)
+
+    def _cancel_checkpoint(self) -> None:
+        if self._checkpoint_timer is not None:
+            self._checkpoint_timer.cancel()
+            self._checkpoint_timer = None
+
+    def _checkpoint(self) -> None:
+        self._cancel_checkpoint()
+        self.in_writer(self.engine.checkpoint).add_done_callback(self._after_checkpoint)
+
+    def _after_checkpoint(self, made: asyncio.Future[None]) -> None:
+        """If a checkpoint has failed, the log is still durable; the next commit tries again."""
+        if (cause := made.exception()) is not None:
+            error = as_error(cause)
+            log.warning("checkpoint failed", error=str(error))
+            self.fail_if_fatal(error)
+
+    # -- corruption and failure
+
+    def report_corrupt(self, rows: Sequence[CorruptRow]) -> None:
+        """Have these rows rewritten or recovered. If the path of one is corrupt, the disk fails."""
+        for row in rows:
+            if not row.is_path_right:
+                # the original path now seems to have no register, and this replica would vote accordingly
+                self.fail(f"the path of a row is corrupt, and now reads {row.path!r}; give the node an empty disk")
+                return
+            self._on_corrupt(row.path)
+
+    def repaired(self) -> asyncio.Future[None]:
+        """Run `repair` in the writer thread; concurrent callers share one run."""
+        if self._repairing is None or self._repairing.done():
+            self._repairing = self.in_writer(self.repair)
+        return self._repairing
+
+    def repair(self) -> None:
+        """Rebuild a database with corrupt pages, while nothing else writes, and report what was lost.
+
+        Raises CorruptPages if it is unknown what is missing, DiskFull.
         """
-        listed = renewed(self._membership)
-        for store in self._all:
-            store.initialise(disk_generation, [slot for slot in behind if self._by_slot[slot] is store], listed)
-        self.disk_generation = disk_generation
-        self.incarnation = next_incarnation(self.counted, disk_generation)
-        for store in self._all:
-            store.incarnation = self.incarnation
+        self._loop.call_soon_threadsafe(self._on_repaired, self, *self._rebuild())
 
-    async def learn(self, node: str, disk_generation: int) -> None:
-        """Record the life of another node on all disks in service, as any one may be lost."""
-        await asyncio.gather(*(store.learn(node, disk_generation) for store in self._serving()))
-        self.disk_generations = _latest(self.disk_generations, {node: disk_generation})
+    def _rebuild(self) -> tuple[list[str], Waiting]:
+        file = str(self.engine.place)
+        log.error("the database has corrupt pages; rebuilding it", file=file)
+        try:
+            before = self.engine.waiting()
+        except CorruptPages:
+            before = None  # an index is corrupt, so no row is, or the next line fails
+        lost = self.engine.repair(self._options.slot_of, keep=self._options.is_only_copy())
+        after = self.engine.waiting()
+        with suppress(AmberioError):  # the log has everything; this clears corrupt pages sooner
+            self.engine.checkpoint()
+        before = before or after
+        log.warning("the database was rebuilt", file=file, lost_registers=len(lost))
+        return lost, (before[0] - after[0], before[1] - after[1], before[2] - after[2])
+
+    def translate(self, error: BaseException) -> AmberioError:
+        """The error to raise to a caller. A disk that cannot be repaired is taken out of service."""
+        if isinstance(error, CorruptPages | FilesRemoved):
+            self.fail(str(error))
+        return as_error(error)
+
+    def fail_if_fatal(self, error: AmberioError) -> None:
+        """After a failed fsync the disk's contents are unknown, so nothing may be served from memory any more."""
+        if isinstance(error, InternalError):
+            self.fail(str(error))
+
+    def fail(self, reason: str) -> None:
+        """Take the disk out of service."""
+        if not self.is_failed:
+            log.critical("the disk failed; it is out of service", file=str(self.engine.place), error=reason)
+            self.is_failed = True
+            self.refusal = DiskFailed(f"{reason}; it is out of service here, ask another node")
+            self._on_failed(self)
+
+
+class DiskSet(Collector):
+    """Which disk holds each slot, and which slots are available. A single disk is a set of one."""
+
+    def __init__(self, disks: Sequence[DataDisk], options: StoreOptions) -> None:
+        """Number and label the disks (disk_labels.py); raises ConfigError, DiskFull."""
+        self.numbers = _label(options.node_id, disks)
+        self.all = tuple(sorted(disks, key=lambda disk: disk.number))
+        self.by_number = {disk.number: disk for disk in self.all}
+        weights = {entry.disk: entry.weight for entry in self.numbers.listed}
+        self.by_slot = tuple(
+            self.by_number[number] for number in place_on_disks(options.node_id, weights, options.total_slots)
+        )
+        self.directories = tuple(disk.directory for disk in self.by_slot)
+        """The data directory of each slot."""
+        self.behind: frozenset[int] = frozenset().union(*(disk.state.behind for disk in disks))
+        """The slots that were lost with a disk and have not caught up: this node does not vote there."""
+        self.failed = asyncio.Event()
+        """Set once no disk is in service."""
+        self._only = disks[0] if len(disks) == 1 else None
+
+    def start(self, loop: asyncio.AbstractEventLoop, on_corrupt: OnCorrupt, on_repaired: OnRepaired) -> None:
+        for disk in self.all:
+            disk.start(loop, on_corrupt, on_repaired, self._disk_failed)
+
+    def of_path(self, path: str) -> DataDisk:
+        return self._only or self.by_slot[slot_of(path, len(self.by_slot))]
+
+    def split(self, items: Iterable[T], path_of: Callable[[T], str]) -> dict[DataDisk, list[T]]:
+        """Group items by the disk of their path."""
+        by_disk: dict[DataDisk, list[T]] = {}
+        for item in items:
+            by_disk.setdefault(self.of_path(path_of(item)), []).append(item)
+        return by_disk
+
+    async def gather(self, calls: Iterable[Awaitable[T]]) -> list[T]:
+        """Await calls to different disks concurrently. A single disk needs no task for that."""
+        return [await call for call in calls] if self._only else await asyncio.gather(*calls)
 
     @property
-    def is_restored(self) -> bool:
-        return all(store.is_restored for store in self._all)
-
-    def be_restored(self, disk_generation: int) -> None:
-        """Begin this life with what is on the disks. After a crash between two of them, call it again."""
-        for store in self._all:
-            store.be_restored(disk_generation)
-        self.disk_generation = disk_generation
-
-    @property
-    def marks(self) -> Mapping[int, int]:
-        return {disk: store.mark for disk, store in self._stores.items()}
-
-    @property
-    def known_marks(self) -> Mapping[str, int]:
-        known: dict[str, int] = {}
-        for store in self._all:
-            known = _latest(known, store.known_marks)
-        return known
-
-    def raise_marks(self, rising: Rising) -> None:
-        for store in self._all:
-            store.raise_marks(rising)
-
-    async def keep_marks(self, known: Mapping[str, int]) -> None:
-        await asyncio.gather(*(store.keep_marks(known) for store in self._serving()))
-
-    def leave(self, disks: Collection[int], reason: str) -> None:
-        for store in self._all:
-            store.leave(disks, reason)
-
-    async def caught_up(self, floors: Mapping[int, Register], back: events.Back) -> None:
-        """Record that these slots have caught up, each on its own disk."""
-        by_store: dict[RegisterStore, dict[int, Register]] = {}
-        for slot, floor in floors.items():
-            by_store.setdefault(self._by_slot[slot], {})[slot] = floor
-        for store, of_store in by_store.items():
-            await store.caught_up(of_store, msgspec.structs.replace(back, slots=tuple(sorted(of_store))))
-
-    async def raise_floors(self, floors: Mapping[int, Register]) -> None:
-        for store in self._all:
-            await store.raise_floors({slot: floor for slot, floor in floors.items() if self._by_slot[slot] is store})
-
-    async def await_steps(self) -> None:
-        for store in self._serving():
-            await store.await_steps()
+    def serving(self) -> Sequence[DataDisk]:
+        """The disks in service. If there is none, all disks: a call must then fail, rather than succeed on none."""
+        return [disk for disk in self.all if not disk.is_failed] or self.all
 
     @property
     def health(self) -> Mapping[int, bool]:
-        return {disk: not store.is_failed for disk, store in self._stores.items()}
+        """Whether each disk is in service, by disk number."""
+        return {disk.number: not disk.is_failed for disk in self.all}
 
     def is_serving(self, slot: int) -> bool:
-        return self._by_slot[slot].is_serving(slot)
+        """Is the disk of this slot in service?"""
+        return not self.by_slot[slot].is_failed
 
-    def collect(self) -> Iterator[Metric]:
-        """The counters of all disks together, and which disks are in service."""
-        yield from self._counters.collect()
-        yield metrics.DISK_UP.by({(str(disk),): float(is_up) for disk, is_up in self.health.items()})
-        yield metrics.DISK_SLOTS.by({(str(disk),): self.slots[disk] for disk in self.health})
+    def set_behind(self, slots: Collection[int], is_behind: bool) -> None:
+        """Publish a change of `behind` that is durable."""
+        self.behind = self.behind.union(slots) if is_behind else self.behind.difference(slots)
 
-    @property
-    def queued(self) -> tuple[int, int]:
-        """Jobs and bytes between decision and publication, on all disks."""
-        jobs, sizes = zip(*(store.queued for store in self._all), strict=True)
-        return sum(jobs), sum(sizes)
-
-    @property
-    def cache_size(self) -> tuple[int, int]:
-        """Cached registers, and their bytes."""
-        entries, sizes = zip(*(store.cache_size for store in self._all), strict=True)
-        return sum(entries), sum(sizes)
-
-    def all(self) -> Mapping[int, int]:
-        """The digests of all slots in service that have one."""
-        return {slot: digest for store in self._serving() for slot, digest in store.digests.all().items()}
-
-    def report_lost(self, on_lost: Callable[[str], None]) -> None:
-        for store in self._all:
-            store.report_lost(on_lost)
-
-    # -- lifecycle
-
-    def events_left(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
-        """Events that the last incarnation may not have traced, from each disk that recorded its start."""
-        for disk, store in self._stores.items():
-            if store.counted == self.counted:
-                yield disk, store.durable_events()
-
-    def begin(self) -> None:
-        for store in self._all:
-            store.begin()
-
-    def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
-        for store in self._all:
-            store.start(loop, tracer)
+    def fail(self, numbers: Collection[int], reason: str) -> None:
+        """Take these disks out of service, as their contents cannot be relied on."""
+        for number in sorted(numbers):
+            self.by_number[number].fail(reason)
 
     def prune_events(self, number: int, disk: int = 1) -> None:
-        self._stores[disk].prune_events(number)
+        """The trace has all events of this disk up to this number: its next group commit deletes them."""
+        self.by_number[disk].last_traced = number
 
-    async def close(self) -> None:
-        await asyncio.gather(*(store.close() for store in self._all))
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.DISK_UP.by({(str(disk.number),): float(not disk.is_failed) for disk in self.all})
+        yield metrics.DISK_SLOTS.by({(str(disk.number),): self.by_slot.count(disk) for disk in self.all})
 
-    def abandon(self) -> None:
-        for store in self._all:
-            store.abandon()
-
-    # -- operations on one slot
-
-    def cached(self, path: str) -> Register | None:
-        return self._store_of(path).cached(path)
-
-    def is_changing(self, path: str) -> bool:
-        return self._store_of(path).is_changing(path)
-
-    async def read(self, path: str) -> Register:
-        return await self._store_of(path).read(path)
-
-    async def look(self, path: str, see: Callable[[Register], T]) -> T:
-        return await self._store_of(path).look(path, see)
-
-    def read_then(self, path: str, found: Found) -> None:
-        self._store_of(path).read_then(path, found)
-
-    async def apply(self, path: str, slot: int, decide: Decide, recover: Recover | None = None) -> Committed:
-        return await self._by_slot[slot].apply(path, slot, decide, recover)
-
-    def apply_then(self, path: str, slot: int, decide: Decide, done: Done, recover: Recover | None = None) -> None:
-        self._by_slot[slot].apply_then(path, slot, decide, done, recover)
-
-    async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
-        return await self._by_slot[slot].slotlets(slot, prefix_len)
-
-    async def heads(self, slot: int, prefixes: Sequence[str]) -> list[tuple[str, Head]]:
-        return await self._by_slot[slot].heads(slot, prefixes)
-
-    async def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        return await self._store_of(path).imported_part(path, etag, part)
-
-    async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
-        await self._store_of(path).keep_imported_part(path, etag, part, digest)
-
-    # -- operations on all disks
-
-    async def scan(
-        self,
-        prefix: str,
-        after: str | None,
-        limit: int,
-        with_older: bool = False,
-        with_tombstones: bool = True,
-        with_heads: bool = True,
-    ) -> Rows:
-        """Rows of all disks, merged. Fails if one disk fails, as a list that left out its paths would be wrong."""
-        pages = await asyncio.gather(
-            *(store.scan(prefix, after, limit, with_older, with_tombstones, with_heads) for store in self._all)
-        )
-        return merged(pages, limit)
-
-    async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
-        """Never packed, as the rows of the disks are merged."""
-        scans = (store.scan_objects(prefix, after, limit, with_heads=with_heads) for store in self._all)
-        return merged([unpacked(page) for page in await asyncio.gather(*scans)], limit)
-
-    async def at(self, paths: Sequence[str]) -> Rows:
-        """The registers of these paths, each from the disk that keeps it."""
-        by_store: dict[RegisterStore, list[str]] = {}
-        for path in paths:
-            by_store.setdefault(self._store_of(path), []).append(path)
-        pages = await asyncio.gather(*(store.at(of_store) for store, of_store in by_store.items()))
-        return Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
-
-    async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
-        """The next deletions on all disks in service that are not known to be on a write quorum."""
-        pages = await asyncio.gather(*(store.fresh_deletions(after, limit) for store in self._serving()))
-        return sorted((each for page in pages for each in page), key=lambda each: each[0])[:limit]
-
-    async def agree_on_deletions(self, agreed: Sequence[tuple[str, Ballot]]) -> None:
-        """Record that these are on a write quorum, on the disks in service that keep them."""
-        serving = ((store, of_store) for store, of_store in self._by_store(agreed).items() if not store.is_failed)
-        await asyncio.gather(*(store.agree_on_deletions(of_store) for store, of_store in serving))
-
-    async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        by_store = self._by_store(deletions).items()
-        return [
-            path
-            for paths in await asyncio.gather(*(store.lacking(theirs) for store, theirs in by_store))
-            for path in paths
-        ]
-
-    def _by_store(self, deletions: Sequence[tuple[str, Ballot]]) -> dict[RegisterStore, list[tuple[str, Ballot]]]:
-        by_store: dict[RegisterStore, list[tuple[str, Ballot]]] = {}
-        for path, ballot in deletions:
-            by_store.setdefault(self._store_of(path), []).append((path, ballot))
-        return by_store
-
-    async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        """The ballots accepted in these slots, from the disks that keep them."""
-        wanted = {self._by_slot[slot].disk for slot in slots}
-        stores = [store for store in self._all if store.disk in wanted]
-        pages = await asyncio.gather(*(store.accepted_page(slots, after, limit) for store in stores))
-        ends = [page.next_after for page in pages if page.next_after is not None]
-        merged = sorted((ballot for page in pages for ballot in page.ballots), key=lambda ballot: ballot[0])
-        if not ends:
-            return AcceptedPage(merged, None)
-        return AcceptedPage([ballot for ballot in merged if ballot[0] <= min(ends)], min(ends))
-
-    async def registers_with_parts(self, after: str, limit: int) -> WithParts:
-        """The next registers on all disks whose heads name parts; those of a failed disk are left out."""
-        pages = await asyncio.gather(*(store.registers_with_parts(after, limit) for store in self._serving()))
-        end = min((page.next_after for page in pages if page.next_after is not None), default=None)
-        merged = sorted((row for page in pages for row in page.registers), key=lambda row: row[0])
-        return WithParts(
-            [row for row in merged if end is None or row[0] <= end],
-            [row for page in pages for row in page.corrupt],
-            end,
-        )
-
-    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        return [found for store in self._serving() for found in await store.imported_among(digests)]
-
-    async def check_page(self, after: str, limit: int) -> Checked:
-        """Check the next rows of all disks in service; some may be checked, and counted, twice."""
-        return together(await asyncio.gather(*(store.check_page(after, limit) for store in self._serving())))
-
-    async def tombstones(self, after: str, limit: int) -> Checked:
-        """The next tombstones on all disks in service, each in one page only."""
-        page = together(await asyncio.gather(*(store.tombstones(after, limit) for store in self._serving())))
-        end = page.next_after
-        return Checked([row for row in page.intact if end is None or row.path <= end], page.corrupt, end)
-
-    async def check_file(self, first: int, count: int) -> int:
-        """Check pages of the databases of all disks in service; returns the most pages read from one of them."""
-        return max(await asyncio.gather(*(store.check_file(first, count) for store in self._serving())))
-
-    async def recall(self, key: str) -> int:
-        return max(await asyncio.gather(*(store.recall(key) for store in self._serving())))
-
-    async def remember(self, key: str, value: int) -> None:
-        """Store a counter of this node on all disks in service."""
-        await asyncio.gather(*(store.remember(key, value) for store in self._serving()))
-
-    async def known_page(self, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
-        """The paths in these slots that any disk knows, as far as all disks have been read; and where to continue."""
-        pages = await asyncio.gather(*(store.known_page(slots, after, limit) for store in self._all))
-        ends = [end for _, end in pages if end is not None]
-        paths = sorted(path for paths, _ in pages for path in paths if not ends or path <= min(ends))
-        return paths, min(ends, default=None)
-
-    def floors(self, slots: Collection[int]) -> list[tuple[int, Register]]:
-        return [floor for store in self._all for floor in store.floors(slots)]
-
-    async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        """The next registers that wait to be shipped, on all disks in service."""
-        pages = await asyncio.gather(*(store.unshipped(after, limit) for store in self._serving()))
-        return sorted((each for page in pages for each in page), key=lambda each: (each.since_ms, each.path))[:limit]
-
-    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        """The next paths on all disks in service whose heads the archive refuses, each with the reason."""
-        pages = await asyncio.gather(*(store.quarantined(after, limit) for store in self._serving()))
-        return sorted((each for page in pages for each in page), key=lambda each: each[0])[:limit]
-
-    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
-        """The next paths on all disks in service whose archived generation is not finalized."""
-        pages = await asyncio.gather(*(store.unfinalized(after, limit) for store in self._serving()))
-        return sorted(each for page in pages for each in page)[:limit]
-
-    async def reserve_rounds(self, count: int) -> int:
-        """The first of `count` ballot rounds that were never handed out before; durable on at least one disk."""
-        first = self._rounds + 1
-        self._rounds += count  # at once: what a failure leaves unused is skipped
-        kept = await asyncio.gather(*(self._keep(store, first + count - 1) for store in self._all))
-        if None not in kept:
-            raise next(error for error in kept if error is not None)
-        return first
-
-    async def _keep(self, store: RegisterStore, last: int) -> AmberioError | None:
-        try:
-            await store.keep_rounds(last)
-        except AmberioError as error:
-            log.warning("a disk does not know of the last ballot rounds", disk=store.disk, reason=str(error))
-            return error
-        return None
-
-    def _store_of(self, path: str) -> RegisterStore:
-        return self._by_slot[slot_of(path, len(self._by_slot))]
-
-    def _serving(self) -> list[RegisterStore]:
-        return [store for store in self._all if not store.is_failed]
+    def _disk_failed(self, disk: DataDisk) -> None:
+        if left := sum(self.health.values()):
+            slots = self.by_slot.count(disk)
+            log.critical("a disk of this node is out of service", disk=disk.number, slots=slots, disks_left=left)
+        else:
+            self.failed.set()
 
 
-def _latest(disk_generations: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
-    return {
-        node: max(disk_generations.get(node, 0), others.get(node, 0))
-        for node in sorted(disk_generations.keys() | others.keys())
-    }
+def _label(node_id: str, disks: Sequence[DataDisk]) -> DiskNumbers:
+    """Write the list of disks to all, then finalize it on each. An empty replacement stays empty until `initialise`."""
+    configured = [ConfiguredDisk(disk.directory, disk.weight) for disk in disks]
+    numbers = identify(node_id, configured, [disk.label for disk in disks])
+    for disk, number in zip(disks, numbers.disks, strict=True):
+        disk.number = number
+    known = [disk for disk in disks if disk.number not in numbers.fresh]
+    for disk in known:
+        if (disk.label.disk, disk.label.listed) != (disk.number, numbers.listed) and len(disks) > 1:
+            disk.write_before_start(disk.labelling(numbers.listed, is_finalized=disk.label.is_finalized))
+    for disk in known:
+        if not disk.label.is_finalized:
+            disk.write_before_start(disk.labelling(numbers.listed, is_finalized=True))
+    return numbers

@@ -18,18 +18,30 @@ All methods block. Unless stated otherwise they raise only these:
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 import structlog
 
 from impl.errors import AmberioError, InternalError, NothingWritten
 from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
-from impl.storage.membership import Disk
+from impl.storage.disk_labels import DiskEntry
 
 T = TypeVar("T")
 Waiting = tuple[int, int, int]
 """The number of registers that wait to be shipped, their size in bytes, and the number of those set aside."""
+
+# Keys of `DiskState.numbers`
+INCARNATION: Final = "incarnation"
+"""The last start that the disk has recorded."""
+DISK_GENERATION: Final = "disk_generation"
+RESTORED: Final = "restored"
+"""The disk generation that began when the whole cluster was restored from backups; 0 if it never was."""
+WATERMARK: Final = "watermark"
+ROUNDS: Final = "rounds"
+"""The last ballot round that was reserved."""
+PROMISED: Final = "promised"
+"""An upper bound of the rounds ever promised on this disk. It outlives the rows with the promises."""
 
 log = structlog.get_logger(__name__)
 
@@ -65,7 +77,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
     disk_generations: Mapping[str, int] | None = None
     """This and the following replace their part of `DiskState` as a whole, unless they are None."""
     behind: frozenset[int] | None = None
-    disks: tuple[Disk, ...] | None = None
+    disks: tuple[DiskEntry, ...] | None = None
 
 
 class DiskState(msgspec.Struct, frozen=True):
@@ -75,11 +87,16 @@ class DiskState(msgspec.Struct, frozen=True):
     floors: Mapping[int, Register] = {}
     disk_generations: Mapping[str, int] = {}
     behind: frozenset[int] = frozenset()
-    disks: tuple[Disk, ...] = ()
+    disks: tuple[DiskEntry, ...] = ()
 
     def number(self, key: str) -> int:
         """A counter; 0 if it was never set."""
         return self.numbers.get(key, 0)
+
+    @property
+    def is_restored(self) -> bool:
+        """Did the current disk generation begin with a restore?"""
+        return 0 < self.number(RESTORED) == self.number(DISK_GENERATION)
 
     def after(self, batch: Batch) -> "DiskState":
         """The state once this batch is committed."""
@@ -96,7 +113,7 @@ class DiskState(msgspec.Struct, frozen=True):
 
 
 class Scan(msgspec.Struct, frozen=True):
-    """The arguments of `interface.Lists.scan`, and what bounds its answer.
+    """The arguments of `Queries.scan`, and what bounds its answer.
 
     The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
     `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads.
@@ -154,7 +171,7 @@ class CorruptPages(InternalError):
 class View(Protocol):
     """Reads, for one thread. Each call sees all of a commit or nothing of it, and every commit that has returned.
 
-    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `interface.Store` do.
+    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `Queries` do.
     """
 
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:

@@ -10,7 +10,7 @@ registers.db.corrupt               in a cluster of one node, a copy from before 
 files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
-slots/<slot>/shards/<name>        the shards of stripes (shards.py)
+slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/archive_marker.py)
 corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis

@@ -13,10 +13,9 @@ from typing import BinaryIO, Final
 
 from impl.environment import Disk
 from impl.errors import ConfigError, DiskFull
-from impl.storage.engine import Batch
+from impl.storage.engine import INCARNATION, Batch
 from impl.storage.keyvalue.backend import Changes
 from impl.storage.keyvalue.engine import KeyValueEngine
-from impl.storage.opened import INCARNATION
 
 ENTRY_BYTES: Final = 500
 """The estimated size of a record or a file beside its key and value: Python's objects, and the indexes."""

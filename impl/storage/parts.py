@@ -9,21 +9,23 @@ import errno
 import hashlib
 import re
 import threading
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import structlog
+import xxhash
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.bodies import shard
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
-from impl.storage.blocks import BlockChecksums, covering
-from impl.storage.layout import PartPlaces
+from impl.storage.layout import STRIPING, PartPlaces
 from impl.storage.uses import Part, Uses
 
 THREADS: Final = 4
@@ -303,3 +305,96 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return DiskFull(f"the disk is full; part {digest} was not stored here")
     return InternalError(f"the disk failed on part {digest}: {error.strerror}")
+
+
+class _Beside:
+    def __init__(self, places: PartPlaces) -> None:
+        self._places = places
+        self.corrupt = places.corrupt
+
+    def parts(self, slot: int) -> Path:
+        return self._places.parts(slot).with_name("shards")
+
+
+class ShardStore(PartStore):
+    """The shards of one node. Where a part has a digest, a shard has a name (impl/bodies/shard.py)."""
+
+    is_name = shard.NAME.fullmatch
+
+    def __init__(self, places: PartPlaces, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
+        super().__init__(_Beside(places), disk, has_free_space)
+        self._marker = places.parts(0).parents[2] / STRIPING
+        self.is_used = disk.size_bytes(self._marker) is not None
+        """Has this node ever had anything to do with stripes?"""
+
+    async def record_use(self) -> None:
+        """Make `is_used` true for good, unless the disk is full or fails."""
+        if not self.is_used:
+            with suppress(OSError):
+                await asyncio.to_thread(self._disk.write_durably, self._marker, [b"This node has had stripes.\n"])
+                self.is_used = True
+
+    async def delete(self, slot: int, name: str) -> bool:
+        """Delete a file; False if it is not there. The caller knows that nobody uses it (impl/node/erasure)."""
+
+        def at_once(_: object, remove: Callable[[], None]) -> bool:
+            remove()
+            return True
+
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self._discard, slot, name, at_once)
+
+    def _fits(self, name: str, chunks: Sequence[bytes]) -> bool:
+        try:
+            shard.parse(name, b"".join(chunks))
+        except ChecksumMismatch:
+            return False
+        return True
+
+    def _get(self, slot: int, name: str) -> bytes:
+        return self._right(slot, name)
+
+
+BLOCK_BYTES: Final = 64 * 1024
+PARTS_MAX: Final = 8192
+"""The most parts whose checksums are kept: about 10 MiB for 64 GiB."""
+_CHECKSUM_BYTES: Final = 8
+
+
+def covering(span: range) -> range:
+    """The bytes of the blocks that contain these bytes."""
+    return range(span.start - span.start % BLOCK_BYTES, span.stop + -span.stop % BLOCK_BYTES)
+
+
+class BlockChecksums:
+    """By the digest of the part; the least recently used are dropped. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._of_parts: OrderedDict[str, bytes] = OrderedDict()
+
+    def __contains__(self, digest: str) -> bool:
+        return digest in self._of_parts
+
+    def learn(self, digest: str, part: bytes) -> None:
+        """Keep the checksums of a part that matches its digest."""
+        checksums = _checksums(part)
+        with self._lock:
+            self._of_parts[digest] = checksums
+            if len(self._of_parts) > PARTS_MAX:
+                self._of_parts.popitem(last=False)
+
+    def confirm(self, digest: str, blocks: range, content: bytes) -> bool:
+        """Is this the content of these whole blocks? If not, the part must be verified anew."""
+        found = _checksums(content)
+        first, end = (place // BLOCK_BYTES * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
+        with self._lock:
+            known = self._of_parts.pop(digest, None)
+            if known is None or known[first:end] != found:
+                return False
+            self._of_parts[digest] = known
+            return True
+
+
+def _checksums(content: bytes) -> bytes:
+    view = memoryview(content)
+    return b"".join(xxhash.xxh3_64_digest(view[at : at + BLOCK_BYTES]) for at in range(0, len(view), BLOCK_BYTES))

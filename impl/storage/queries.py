@@ -1,38 +1,68 @@
-"""Queries of one disk's registers that run off the event loop: pages of registers, and the node's own counters.
+"""Queries over many registers, merged from the disks of a node; and the two indexes that callers maintain.
 
-A query sees the last commit, and does not wait for steps in flight. Steps and reads of single registers are in
-`registers.py`, rows in the engine.
+A query runs in each disk's reader thread. It sees the last commit, and does not wait for steps in flight. Paths are in
+byte order. Where omitting a path would be wrong, as in a list, a query fails with any one disk; those for background
+tasks skip disks that are out of service.
 """
 
 import asyncio
 import threading
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
-from typing import TypeVar
+from itertools import chain
+from operator import attrgetter, itemgetter
+from typing import Final, TypeVar
 
 import msgspec
 
-from impl.errors import AmberioError, NotReady
-from impl.model import AcceptedPage, Ballot, Head, Quarantine, Rows, Unshipped, present
-from impl.storage import disk_generations, walks
-from impl.storage.engine import Batch, CorruptPages, CorruptRow, CorruptRows, FilesRemoved, Scan, View, as_error
-from impl.storage.listing import SCAN_BYTES_MAX
-from impl.storage.opened import OpenedDisk
-from impl.storage.slotlets import Slotlet, path_hash, slotlets_of
-from impl.storage.walks import Checked, WithParts
-from impl.storage.workers import Change, Reader, Writer
+from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
+from impl.storage.digests import Slotlet, path_hash, slotlets_of
+from impl.storage.disks import DataDisk, DiskSet, StoreOptions
+from impl.storage.engine import Batch, CorruptRow, CorruptRows, Loaded, Scan, View
+from impl.storage.listing import SCAN_BYTES_MAX, merged, unpacked
 
+K = TypeVar("K")
 T = TypeVar("T")
+_PATH: Final = itemgetter(0)
 
 
-class Queries(OpenedDisk):
-    """The queries of `interface.Store`, for one disk; they work once `_loop`, `_writer` and `_reader` are set."""
+class RowPage(msgspec.Struct, frozen=True):
+    """A page of verified rows. `next_after` is the path to continue after, None at the end."""
 
-    scan_bytes_max = SCAN_BYTES_MAX
-    _loop: asyncio.AbstractEventLoop
-    _writer: Writer
-    _reader: Reader
-    _mending: asyncio.Future[None] | None = None
+    intact: list[Loaded]
+    corrupt: list[CorruptRow]
+    next_after: str | None
+
+    @property
+    def rows(self) -> int:
+        return len(self.intact) + len(self.corrupt)
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(row.size_bytes for row in self.intact)
+
+
+class PartsPage(msgspec.Struct, frozen=True):
+    """A page of registers that name parts, each with path and slot, without body. Corrupt rows may name parts, too."""
+
+    registers: list[tuple[str, int, Register]]
+    corrupt: list[CorruptRow]
+    next_after: str | None
+
+
+class Queries:
+    """The queries of one node. Corrupt rows that they find are rewritten or recovered."""
+
+    def __init__(self, disks: DiskSet, options: StoreOptions) -> None:
+        self._disks = disks
+        self._options = options
+
+    # -- for lists
+
+    @property
+    def behind(self) -> frozenset[int]:
+        """The slots that have not caught up after a lost disk. While there are any, results are incomplete."""
+        return self._disks.behind
 
     async def scan(
         self,
@@ -43,112 +73,68 @@ class Queries(OpenedDisk):
         with_tombstones: bool = True,
         with_heads: bool = True,
     ) -> Rows:
-        limits = self.scan_bytes_max, self.is_only_copy
-        return await self._scan(Scan(prefix, after, limit, with_older, with_tombstones, with_heads, *limits))
+        """Registers without bodies, of paths that start with `prefix` and follow `after`.
+
+        Without `with_tombstones`, only the ballots of those deletions are included that may not be on a write quorum.
+        Registers may then lack all but the accepted ballot and head; without `with_heads`, the head, too.
+        """
+        return await self._scan(Scan(prefix, after, limit, with_older, with_tombstones, with_heads, *self._bounds()))
 
     async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
-        limits = self.scan_bytes_max, self.is_only_copy
-        return await self._scan(Scan(prefix, after, limit, False, False, with_heads, *limits, may_pack=True))
-
-    async def _scan(self, scan: Scan) -> Rows:
-        rows, last = await self._ask_reader(lambda view: view.scan(scan))
-        return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((self.disk, last),))
+        """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
+        return await self._scan(Scan(prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True))
 
     async def at(self, paths: Sequence[str]) -> Rows:
-        return await self._ask_reader(lambda view: view.at(paths))
+        """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
+        pages = await self._by_path(paths, str, lambda own, view: view.at(own))
+        return Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
 
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
-        return await self._ask_reader(lambda view: view.fresh_deletions(after, limit))
+        """The next tombstones and delete markers that are not known to be on a write quorum, with their ballots."""
+        return sorted(await self._rows(lambda view: view.fresh_deletions(after, limit)), key=_PATH)[:limit]
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        return await self._ask_reader(lambda view: view.lacking(deletions))
+        """The paths of those deletions that are not accepted here at these ballots."""
+        return list(chain(*await self._by_path(deletions, _PATH, lambda own, view: view.lacking(own))))
 
     async def agree_on_deletions(self, agreed: Sequence[tuple[str, Ballot]]) -> None:
-        await self._ask_writer(lambda _: Batch(agreed=agreed))
+        """Record that these are on a write quorum, so that `scan` skips them until the path accepts something new."""
+        by_disk = self._disks.split(agreed, _PATH)
+
+        async def record(disk: DataDisk) -> None:
+            await disk.commit(lambda _: Batch(agreed=by_disk[disk]))
+
+        await self._disks.gather(record(disk) for disk in by_disk if disk in self._disks.serving)
+
+    # -- for comparing and copying replicas
 
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        return await self._ask_reader(lambda view: view.accepted_page(slots, after, limit))
+        """The ballots accepted in these slots, among the next `limit` registers of each disk."""
+        wanted = {self._disks.by_slot[slot] for slot in slots}
+        disks = [disk for disk in self._disks.all if disk in wanted]
+        pages = await self._each(disks, lambda view: view.accepted_page(slots, after, limit))
+        return AcceptedPage(*_merge_pages([(page.ballots, page.next_after) for page in pages], _PATH))
 
     async def known_page(self, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
-        return await self._ask_reader(lambda view: walks.known_page(view, slots, after, limit))
+        """The paths in these slots that have a row, among the next `limit` of each disk; and where to continue."""
+        wanted = frozenset(slots)
 
-    async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        return await self._ask_reader(lambda view: view.unshipped(after, limit))
+        def read(view: View) -> tuple[list[str], str | None]:
+            page = _row_page(view.page(after or "", limit, with_bodies=False), limit)
+            if page.corrupt:  # the caller would take an omitted path for one that never existed
+                raise CorruptRows(page.corrupt)
+            return [row.path for row in page.intact if row.slot in wanted], page.next_after
 
-    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        return await self._ask_reader(lambda view: view.quarantined(after, limit))
-
-    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
-        return await self._ask_reader(lambda view: view.unfinalized(after, limit))
-
-    async def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        return await self._ask_reader(lambda view: view.imported_part(path, etag, part))
-
-    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        return await self._ask_reader(lambda view: view.imported_among(digests))
-
-    async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
-        await self._ask_writer(lambda _: Batch(imported=[(path, etag, part, digest)]))
-
-    async def registers_with_parts(self, after: str, limit: int) -> WithParts:
-        page = await self._ask_reader(lambda view: walks.registers_with_parts(view, after, limit))
-        self.found_corrupt(page.corrupt)
-        return page
-
-    async def check_page(self, after: str, limit: int) -> Checked:
-        checked = await self._ask_reader(lambda view: walks.check_page(view, after, limit))
-        self.found_corrupt(checked.corrupt)
-        return checked
-
-    async def tombstones(self, after: str, limit: int) -> Checked:
-        page = await self._ask_reader(lambda view: walks.tombstones(view, after, limit))
-        self.found_corrupt(page.corrupt)
-        return page
-
-    async def check_file(self, first: int, count: int) -> int:
-        check = partial(self.engine.check_file, first, count)
-        read, is_right = await self._ask_reader(lambda _: check())
-        if not is_right:  # or it was just being written: look again where nothing writes meanwhile
-            read, is_right = await self._ask(lambda: self._writer.between_commits(self._loop, check))
-        if not read and self.engine.needs_structure_check:  # once, at the end of a pass
-            is_right = await self._check_structure()
-        if not is_right:
-            await self._ask(lambda: asyncio.shield(self.mended()))
-        return read
-
-    async def _check_structure(self) -> bool:
-        cancelled = threading.Event()
-        check = partial(self.engine.check_structure, cancelled.is_set)
-        try:
-            if self.engine.has_snapshots:  # it may take minutes, for which neither reads nor commits must wait
-                return await self._ask(lambda: self._loop.run_in_executor(None, check))
-            return await self._ask(lambda: self._writer.between_commits(self._loop, check))
-        finally:
-            cancelled.set()
-
-    def found_corrupt(self, rows: Sequence[CorruptRow]) -> None:
-        """Handle rows that were found to have rotted."""
-        raise NotImplementedError
-
-    async def recall(self, key: str) -> int:
-        return await self._ask_reader(lambda _: self._writer.state.number(key))
-
-    async def remember(self, key: str, value: int) -> None:
-        await self._ask_writer(lambda _: Batch(numbers={key: value}))
-
-    async def learn(self, node: str, disk_generation: int) -> None:
-        await self._ask_writer(lambda state: disk_generations.learn(state, node, disk_generation))
-        self.disk_generations = {
-            **self.disk_generations,
-            node: max(disk_generation, self.disk_generations.get(node, 0)),
-        }
+        return _merge_pages(await self._each(self._disks.all, read), str)
 
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
-        return await self._ask_reader(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
+        """Digests of a slot's heads, grouped by the first `prefix_len` hex digits of xxh3_64 of the path; in order."""
+        return await self._disks.by_slot[slot].query(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
 
     async def heads(self, slot: int, prefixes: Sequence[str]) -> list[tuple[str, Head]]:
+        """The heads of a slot whose path's hash begins with one of `prefixes`."""
         wanted = tuple(prefixes)
-        return await self._ask_reader(
+        return await self._disks.by_slot[slot].query(
             lambda view: [
                 (path, head)
                 for path, register in view.of_slot(slot)
@@ -156,51 +142,129 @@ class Queries(OpenedDisk):
             ]
         )
 
-    async def reserve_rounds(self, count: int) -> int:
-        return await self._commit(lambda: self._writer.reserve(self._loop, count))
+    # -- for the archive: the registers themselves are its queue
 
-    async def keep_rounds(self, last: int) -> None:
-        """Record durably here too that rounds up to `last` were handed out; raises DiskFull, InternalError."""
-        await self._commit(lambda: self._writer.keep_rounds(self._loop, last))
+    async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
+        """The next registers that wait to be shipped, oldest write first; `after` is a time and a path."""
+        rows = await self._rows(lambda view: view.unshipped(after, limit))
+        return sorted(rows, key=attrgetter("since_ms", "path"))[:limit]
 
-    async def _ask_reader(self, query: Callable[[View], T]) -> T:
-        return await self._ask(lambda: self._reader.ask(self._loop, query))
+    async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        """The next paths whose archived generation is not finalized, each with that generation."""
+        return sorted(await self._rows(lambda view: view.unfinalized(after, limit)))[:limit]
 
-    async def _ask_writer(self, change: Change) -> None:
-        await self._commit(lambda: self._writer.change(self._loop, change))
+    async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
+        """The next paths whose heads the archive refuses, each with the reason."""
+        return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
 
-    async def _commit(self, begin: Callable[[], asyncio.Future[T]]) -> T:
-        """Unlike a failed read, a failed commit takes the disk out of service, whatever it was to write."""
-        try:
-            return await self._ask(begin)
-        except AmberioError as error:
-            self._stop_if_unknowable(error)
-            raise
+    async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
+        """Record the digest of a part that caches the body of an imported object, whose head names no parts."""
+        await self._disks.of_path(path).commit(lambda _: Batch(imported=[(path, etag, part, digest)]))
 
-    async def _ask(self, begin: Callable[[], asyncio.Future[T]]) -> T:
-        if self._refusal is not None:
-            raise self._refusal
-        try:
-            try:
-                return await begin()
-            except CorruptPages:
-                await asyncio.shield(self.mended())
-            return await begin()
-        except CorruptRows as error:
-            self.found_corrupt(error.rows)
-            raise NotReady(f"{error}; they are recovered from other replicas") from error
-        except Exception as error:
-            raise self._failed(error) from error
+    async def imported_part(self, path: str, etag: str, part: int) -> str | None:
+        """The digest that was recorded with `keep_imported_part`, if any."""
+        return await self._disks.of_path(path).query(lambda view: view.imported_part(path, etag, part))
 
-    def _failed(self, error: BaseException) -> AmberioError:
-        """Translate an error for the caller. A disk that cannot be repaired is taken out of service."""
-        failed = as_error(error)
-        if isinstance(error, CorruptPages | FilesRemoved):
-            self._stop_if_unknowable(failed)
-        return failed
+    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        """Which of these digests were recorded with `keep_imported_part`, each with its path."""
+        return await self._rows(lambda view: view.imported_among(digests))
 
-    def mended(self) -> asyncio.Future[None]:
-        """Done once the database with corrupt pages has been rebuilt; concurrent callers share one rebuild."""
-        if self._mending is None or self._mending.done():
-            self._mending = self._writer.mend(self._loop)
-        return self._mending
+    # -- for garbage collection and scrubbing
+
+    async def registers_with_parts(self, after: str, limit: int) -> PartsPage:
+        """The registers whose head names parts, among the next `limit` of each disk."""
+        page = await self._walk(lambda view: _row_page(view.page(after, limit, with_bodies=False), limit))
+        found = [(row.path, row.slot, row.register) for row in page.intact if _names_parts(row.register.head)]
+        return PartsPage(found, page.corrupt, page.next_after)
+
+    async def tombstones(self, after: str, limit: int) -> RowPage:
+        """The next tombstones, at most `limit` of each disk."""
+        return await self._walk(lambda view: _row_page(view.tombstones(after, limit), limit))
+
+    async def check_page(self, after: str, limit: int) -> RowPage:
+        """Verify the next rows with their bodies, at most `limit` of each disk."""
+        return await self._walk(lambda view: check_page(view, after, limit))
+
+    async def check_file(self, first: int, count: int) -> int:
+        """Verify `count` pages of each database, and repair it if need be; returns the most pages read from one."""
+        return max(await self._disks.gather(_check_file(disk, first, count) for disk in self._disks.serving))
+
+    def _bounds(self) -> tuple[int, bool]:
+        """`Scan.bytes_max` and `Scan.may_skip` for each disk; together their pages are one response."""
+        return SCAN_BYTES_MAX // len(self._disks.all), self._options.is_only_copy()
+
+    async def _scan(self, scan: Scan) -> Rows:
+        async def of_disk(disk: DataDisk) -> Rows:
+            rows, last = await disk.query(lambda view: view.scan(scan))
+            return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((disk.number, last),))
+
+        pages = await self._disks.gather(map(of_disk, self._disks.all))
+        return pages[0] if len(pages) == 1 else merged([unpacked(page) for page in pages], scan.limit)
+
+    async def _walk(self, read: Callable[[View], RowPage]) -> RowPage:
+        async def of_disk(disk: DataDisk) -> RowPage:
+            page = await disk.query(read)
+            disk.report_corrupt(page.corrupt)
+            return page
+
+        pages = await self._disks.gather(map(of_disk, self._disks.serving))
+        intact, end = _merge_pages([(page.intact, page.next_after) for page in pages], attrgetter("path"))
+        return RowPage(intact, [row for page in pages for row in page.corrupt], end)
+
+    async def _each(self, disks: Iterable[DataDisk], query: Callable[[View], T]) -> list[T]:
+        return await self._disks.gather(disk.query(query) for disk in disks)
+
+    async def _rows(self, query: Callable[[View], list[T]]) -> list[T]:
+        return list(chain(*await self._each(self._disks.serving, query)))
+
+    async def _by_path(
+        self, items: Sequence[K], path_of: Callable[[K], str], query: Callable[[list[K], View], T]
+    ) -> list[T]:
+        by_disk = self._disks.split(items, path_of)
+        return await self._disks.gather(disk.query(partial(query, own)) for disk, own in by_disk.items())
+
+
+def check_page(view: View, after: str, limit: int) -> RowPage:
+    """Verify the checksums of the next `limit` rows of one disk. Blocks."""
+    return _row_page(view.page(after, limit, with_bodies=True), limit)
+
+
+def _row_page(rows: Sequence[Loaded | CorruptRow], limit: int) -> RowPage:
+    loaded = [row for row in rows if isinstance(row, Loaded)]
+    corrupt = [row for row in rows if isinstance(row, CorruptRow)]
+    return RowPage(loaded, corrupt, rows[-1].path if len(rows) == limit else None)
+
+
+def _merge_pages(
+    pages: Sequence[tuple[Sequence[T], str | None]], path_of: Callable[[T], str]
+) -> tuple[list[T], str | None]:
+    """Merge pages, each with the path to continue after. The result ends where the first incomplete page ends."""
+    end = min((after for _, after in pages if after is not None), default=None)
+    return sorted((row for rows, _ in pages for row in rows if end is None or path_of(row) <= end), key=path_of), end
+
+
+def _names_parts(head: Head | None) -> bool:
+    return head is not None and (bool(head.parts) or any(version.parts for version in head.older))
+
+
+async def _check_file(disk: DataDisk, first: int, count: int) -> int:
+    check = partial(disk.engine.check_file, first, count)
+    read, is_intact = await disk.query(lambda _: check())
+    if not is_intact:  # or it was just being written: check again between commits
+        read, is_intact = await disk.run(lambda: disk.in_writer(check))
+    if not read and disk.engine.needs_structure_check:  # once, at the end of a pass
+        is_intact = await _check_structure(disk)
+    if not is_intact:
+        await disk.run(lambda: asyncio.shield(disk.repaired()))
+    return read
+
+
+async def _check_structure(disk: DataDisk) -> bool:
+    cancelled = threading.Event()
+    check = partial(disk.engine.check_structure, cancelled.is_set)
+    try:
+        if disk.engine.has_snapshots:  # it may take minutes, for which neither reads nor commits must wait
+            return await disk.run(lambda: asyncio.get_running_loop().run_in_executor(None, check))
+        return await disk.run(lambda: disk.in_writer(check))
+    finally:
+        cancelled.set()

@@ -1,7 +1,7 @@
-"""Every register of this node: steps are decided on the event loop, and one writer makes them durable by group commit.
+"""Every register of this node: steps are decided on the event loop, and made durable by group commit.
 
 The loop has the newest state of each path in flight, and a bounded cache of those used last, so most steps are decided
-without the disk. One writer thread takes everything queued while it was busy, and commits it with one fsync.
+without the disk. The writer of each disk takes everything queued while it was busy, and commits it with one fsync.
 The loop then publishes the whole group in order: events go to the trace, answers to the callers. No state is visible
 before it is on disk. If a commit fails, so does every step decided on top of it.
 
@@ -10,32 +10,44 @@ the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
 import structlog
+from msgspec.structs import replace
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
 
-from impl.errors import AmberioError, InternalError, Overloaded, RegisterLost, as_ours
+from impl import metrics
+from impl.errors import AmberioError, Overloaded, RegisterLost, as_ours
 from impl.model import NO_BALLOT, UNPROMISED, Register
 from impl.protocol import events
-from impl.protocol.acceptor import Step
-from impl.storage import marks
+from impl.protocol.acceptor import Step, raised_floor, raised_floors
 from impl.storage.backlog import Backlog
 from impl.storage.cache import Cache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
-from impl.storage.engine import CorruptPages, CorruptRow, CorruptRows, Engine
-from impl.storage.floors import raised_floor
-from impl.storage.interface import Rising
-from impl.storage.metrics import StoreMetrics
-from impl.storage.queries import Queries
-from impl.storage.steps import Committed, Decide, Done, Found, Job, Recover, answer, encode_event, into
-from impl.storage.workers import Change
+from impl.storage.disks import DataDisk, DiskSet, StoreOptions
+from impl.storage.engine import (
+    PROMISED,
+    Batch,
+    CorruptPages,
+    CorruptRow,
+    CorruptRows,
+    DiskState,
+    Waiting,
+    unless_corrupt,
+)
+from impl.storage.steps import Committed, Decide, OnCommitted, OnRead, PendingStep, Recover, encode_event, into, notify
+from impl.storage.watermarks import StoredWatermarks
 from impl.trace import Tracer
 
 READS_MAX: Final = 8192
-"""The most cold paths that may wait for the reader thread."""
+"""The most cold paths that may wait for the reader thread of one disk."""
+REWRITE_CONCURRENCY: Final = 1024
+"""How many registers are rewritten together after a repair: far fewer than may wait for the disk."""
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
@@ -49,84 +61,105 @@ class _Flight:
     def __init__(self, newest: Register) -> None:
         self.newest: Register | None = newest
         self.jobs = 0
-        self.readers: list[Found] = []
+        self.readers: list[OnRead] = []
         self.after: list[Callable[[], None]] = []
 
 
-class Acceptors(Queries):
-    """The acceptors of one disk: the part of `interface.Store` that reads and changes single registers."""
+class Registers(Collector):
+    """Reads and changes the register of one path at a time."""
 
-    def __init__(
-        self,
-        engine: Engine,
-        cache_bytes: int,
-        *,
-        is_tiered: Callable[[str], bool],
-        slot_of: Callable[[str], int],
-    ) -> None:
-        super().__init__(engine, slot_of)
-        self.metrics = StoreMetrics(self)
-        self.digests = SlotDigests()
-        self.backlog = Backlog(is_tiered)
+    def __init__(self, disks: DiskSet, watermarks: StoredWatermarks, options: StoreOptions) -> None:
+        self.digests = SlotDigests(disks)
+        self.backlog = Backlog(options.is_tiered)
+        self._disks = disks
+        self._watermarks = watermarks
+        self._is_tiered = options.is_tiered
+        self._slot_of = options.slot_of
         # for each slot in which something was forgotten: the register of a path without a row
-        self._floors: dict[int, Register] = {}
-        self._cache = Cache(cache_bytes)
+        self._floors = {slot: floor for disk in disks.all for slot, floor in disk.state.floors.items()}
+        self._cache = Cache(options.cache_bytes)
         self._in_flight: dict[str, _Flight] = {}
-        self._cold: dict[str, list[Found]] = {}
-        self._to_fetch: list[str] = []
-        # registers whose rows have rotted: this node does not vote on them until they are recovered (spec: Rejoin)
+        # registers whose rows are corrupt: this node does not vote on them until they are recovered (spec: Rejoin)
         self._lost: dict[str, RegisterLost] = {}
         self._on_lost: Callable[[str], None] = lambda path: None
-        self._commits = GroupCommits(self._publish, self._refuse, self._stop_if_unknowable)
-        self._rising: Rising | None = None
-        self._has_committed = False
-        self._tracer: Tracer
+        # each disk has its own queues, so that a slow one delays only its own slots
+        self._commits: dict[DataDisk, GroupCommits] = {}
+        self._cold: dict[DataDisk, dict[str, list[OnRead]]] = {disk: {} for disk in disks.all}
+        self._to_fetch: dict[DataDisk, list[str]] = {}
+        self._rewriting: dict[DataDisk, asyncio.Task[None]] = {}
+        self._commit_times = metrics.COMMIT_SECONDS.series()
+        self._steps = 0
+        self._corrupt_rows = 0
 
-    def raise_marks(self, rising: Rising) -> None:
-        self._rising = rising
+    def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
+        """Load the totals of the started disks, and start serving."""
+        self._loop = loop
+        self._tracer = tracer
+        for disk in self._disks.all:
+            self.backlog.load(*unless_corrupt(disk.engine.waiting, disk.repair))
+            unless_corrupt(partial(self.digests.compute, loop, disk), disk.repair)
+            self._commits[disk] = GroupCommits(
+                loop,
+                disk,
+                self._watermarks,
+                tracer,
+                is_tiered=self._is_tiered,
+                publish=self._publish,
+                refuse=self._refuse,
+            )
 
-    async def keep_marks(self, known: Mapping[str, int]) -> None:
-        rises = self._has_committed and self._rising is not None and self._rising.is_due(self.disk)
-        if not rises and known == self.known_marks:
-            return
-        own, known = self.mark + rises, dict(known)
-        self._has_committed &= not rises  # before the commit, as others may follow at once
-        try:
-            await self._ask_writer(lambda state: marks.keep_marks(state, own, known))
-        except AmberioError:
-            self._has_committed |= rises
-            raise
-        self.mark, self.known_marks = max(self.mark, own), known
-        if rises and self._rising is not None:
-            self._rising.has_risen(self.disk)
-
-    async def _ask_writer(self, change: Change) -> None:
-        await super()._ask_writer(change)
-        self._commits.plan_checkpoint()  # or the log of an idle node would grow with each counter
+    async def drain(self, disk: DataDisk) -> None:
+        """Stop the background work on a disk, and wait until its queues are empty."""
+        if disk in self._rewriting:
+            self._rewriting[disk].cancel()
+        await self.digests.close(disk)
+        cold, commits = self._cold[disk], self._commits[disk]
+        while cold or commits.jobs:  # a step that waits for a cold read is queued only when that arrives
+            await commits.idle()
+            if cold:
+                arrived: asyncio.Future[Register | AmberioError] = self._loop.create_future()
+                next(iter(cold.values())).append(into(arrived))
+                await arrived
 
     @property
     def queued(self) -> tuple[int, int]:
         """Jobs and bytes between decision and publication."""
-        return self._commits.jobs, self._commits.size_bytes
+        queues = self._commits.values()
+        return sum(queue.jobs for queue in queues), sum(queue.size_bytes for queue in queues)
 
-    @property
-    def cache_size(self) -> tuple[int, int]:
-        """Cached registers, and their bytes."""
-        return self._cache.size
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.COMMIT_SECONDS.by({(): self._commit_times})
+        yield metrics.STEPS.of(self._steps)
+        yield metrics.CORRUPT_ROWS.of(self._corrupt_rows)
+        jobs, size_bytes = self.queued
+        yield metrics.STEPS_QUEUED.of(jobs)
+        yield metrics.STEPS_QUEUED_BYTES.of(size_bytes)
+        entries, cache_bytes = self._cache.size
+        yield metrics.CACHE_REGISTERS.of(entries)
+        yield metrics.CACHE_BYTES.of(cache_bytes)
+
+    # -- reads
 
     def cached(self, path: str) -> Register | None:
-        return self._cache.get(path) if self._broken is None else None
+        """The published register, if it is in memory."""
+        return None if self._disks.of_path(path).is_failed else self._cache.get(path)
 
     def is_changing(self, path: str) -> bool:
+        """Is a step of this path decided, and not yet published?"""
         return path in self._in_flight
 
-    def floors(self, slots: Collection[int]) -> list[tuple[int, Register]]:
-        return [(slot, self._floors[slot]) for slot in slots if slot in self._floors]
-
     async def read(self, path: str) -> Register:
-        return await self.look(path, lambda register: register)
+        """The published register (UNPROMISED if nothing was ever promised), noted in the trace.
 
-    async def look(self, path: str, see: Callable[[Register], T]) -> T:
+        Raises RegisterLost if its row is corrupt, until it is recovered.
+        """
+        return await self.inspect(path, lambda register: register)
+
+    async def inspect(self, path: str, see: Callable[[Register], T]) -> T:
+        """Apply `see` to the published register while it is the newest; a caller that awaits `read` resumes later.
+
+        Raises whatever `see` raises.
+        """
         register = self.cached(path)
         if register is not None:
             self._tracer.touch(path, register)
@@ -148,9 +181,11 @@ class Acceptors(Queries):
         self.read_then(path, arrived)
         return await seen
 
-    def read_then(self, path: str, found: Found) -> None:
-        if self._refusal is not None:
-            found(self._refusal)
+    def read_then(self, path: str, found: OnRead) -> None:
+        """Call `found` with the published register or an error, now or later; the trace does not note it."""
+        disk = self._disks.of_path(path)
+        if disk.refusal is not None:
+            found(disk.refusal)
             return
         register = self._cache.get(path)
         if register is not None:
@@ -160,9 +195,60 @@ class Acceptors(Queries):
         elif (lost := self._lost.get(path)) is not None:
             found(lost)
         else:
-            self._read_cold(path, found)
+            self._read_cold(disk, path, found)
+
+    def _read_cold(self, disk: DataDisk, path: str, found: OnRead) -> None:
+        cold = self._cold[disk]
+        if path in cold:
+            cold[path].append(found)
+            return
+        if len(cold) >= READS_MAX:
+            found(Overloaded(f"{len(cold)} reads wait for the disk already; slow down"))
+            return
+        cold[path] = [found]
+        if disk not in self._to_fetch:
+            self._loop.call_soon(self._fetch_together, disk)
+        self._to_fetch.setdefault(disk, []).append(path)
+
+    def _fetch_together(self, disk: DataDisk) -> None:
+        """Fetch the paths of one iteration of the loop at once: the trip to the thread costs more than a query."""
+        paths = self._to_fetch.pop(disk)
+
+        def arrived(read: asyncio.Future[dict[str, Register]]) -> None:
+            for path in paths:
+                if read.exception() is None:
+                    self._arrived(disk, path, partial(read.result().get, path), may_repair=True)
+                else:  # one bad row or page must not fail the others
+                    self._fetch(disk, path, may_repair=True)
+
+        disk.in_reader(lambda view: view.read_all(paths)).add_done_callback(arrived)
+
+    def _fetch(self, disk: DataDisk, path: str, may_repair: bool) -> None:
+        read = disk.in_reader(lambda view: view.read_all([path]).get(path))
+        read.add_done_callback(lambda done: self._arrived(disk, path, done.result, may_repair))
+
+    def _arrived(self, disk: DataDisk, path: str, read: Callable[[], Register | None], may_repair: bool) -> None:
+        register: Register | AmberioError
+        try:
+            register = read() or self._without_row(path)
+            self._cache.put(path, register)
+        except CorruptRows as error:
+            register = self._lose(disk, path, error.rows[0])
+        except Exception as error:
+            if may_repair and isinstance(error, CorruptPages):
+                disk.repaired().add_done_callback(lambda _: self._fetch(disk, path, may_repair=False))
+                return
+            register = disk.translate(error)
+        for found in self._cold[disk].pop(path):
+            notify(found, register)
+
+    # -- steps
 
     async def apply(self, path: str, slot: int, decide: Decide, recover: Recover | None = None) -> Committed:
+        """Take a step, decided on the newest state, and wait until it is durable together with its event.
+
+        Raises RegisterLost if the register is lost, and `recover` is missing or does not recover it.
+        """
         waiting: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
         self.apply_then(path, slot, decide, into(waiting), recover)
         committed = await waiting
@@ -170,12 +256,16 @@ class Acceptors(Queries):
             raise committed
         return committed
 
-    def apply_then(self, path: str, slot: int, decide: Decide, done: Done, recover: Recover | None = None) -> None:
-        if self._refusal is not None:
-            done(self._refusal)
+    def apply_then(
+        self, path: str, slot: int, decide: Decide, done: OnCommitted, recover: Recover | None = None
+    ) -> None:
+        """Take a step; `done` is called once, when it is durable or has failed. See `apply`."""
+        disk = self._disks.by_slot[slot]
+        if disk.refusal is not None:
+            done(disk.refusal)
             return
-        if self._commits.is_full:
-            done(Overloaded(f"{self._commits.jobs} writes wait for the disk already; slow down"))
+        if self._commits[disk].is_full:
+            done(Overloaded(f"{self._commits[disk].jobs} writes wait for the disk already; slow down"))
             return
         flight = self._in_flight.get(path)
         if flight is None:
@@ -185,13 +275,29 @@ class Acceptors(Queries):
         else:
             self._decide(path, slot, flight.newest, decide, done, recover)
 
+    async def await_steps(self) -> None:
+        """Wait until all steps that were begun so far are durable, or have failed."""
+        for disk in self._disks.serving:
+            await self._await_steps(disk)
+
+    async def _await_steps(self, disk: DataDisk) -> None:
+        # a step that is not taken waits behind those of its path
+        for path in (*self._cold[disk], *self._flights(disk)):
+            while path in self._cold[disk] or path in self._in_flight:
+                with suppress(RegisterLost):  # the steps ahead have failed, except one that recovers the register
+                    await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
+                    break
+
+    def _flights(self, disk: DataDisk) -> dict[str, _Flight]:
+        return {path: flight for path, flight in self._in_flight.items() if self._disks.of_path(path) is disk}
+
     def _decide(
         self,
         path: str,
         slot: int,
         found: Register | AmberioError,
         decide: Decide,
-        done: Done,
+        done: OnCommitted,
         recover: Recover | None = None,
     ) -> None:
         if isinstance(found, AmberioError) and not (isinstance(found, RegisterLost) and recover):
@@ -208,7 +314,7 @@ class Acceptors(Queries):
                 done(found)
                 return
             self._tracer.touch(path, None)
-            self._begin(Job(path, slot, UNPROMISED, step, done))
+            self._begin(PendingStep(path, slot, UNPROMISED, step, done))
             return
         assert isinstance(found, Register)
         try:
@@ -223,9 +329,9 @@ class Acceptors(Queries):
             event_id = self._tracer.emit(step.event) if step.event is not None else ""
             done(Committed(found, found, False, event_id))
             return
-        self._begin(Job(path, slot, found, step, done, decide))
+        self._begin(PendingStep(path, slot, found, step, done, decide))
 
-    def _begin(self, job: Job) -> None:
+    def _begin(self, job: PendingStep) -> None:
         """Queue a step for the disk."""
         step, flight = job.step, self._in_flight.get(job.path)
         if step.taken and step.event is not None and self._tracer.enabled:
@@ -234,26 +340,17 @@ class Acceptors(Queries):
             flight = self._in_flight[job.path] = _Flight(step.register)
         flight.newest = step.register
         flight.jobs += 1
-        self._commits.add(job)
+        self._commits[self._disks.by_slot[job.slot]].add(job)
 
-    def _before_commit(self) -> None:
-        self._tracer.flush()
-        rises = self._rising is not None and self._rising.is_due(self.disk)
-        self._commits.mark = self.mark + 1 if rises else 0
-
-    def _publish(self, group: list[Job], commit_s: float) -> None:
+    def _publish(self, disk: DataDisk, group: list[PendingStep], commit_s: float) -> None:
         """The group is on disk: in order, write its events to the trace and answer its callers."""
-        self.metrics.committed(len(group), commit_s)
-        if any(job.step.taken for job in group):
-            self._has_committed = not self._commits.mark
-            if self._rising is not None and self._commits.mark:
-                self.mark = max(self.mark, self._commits.mark)
-                self._rising.has_risen(self.disk)
+        self._steps += len(group)
+        self._commit_times.add(commit_s)
         for job in group:
             step = job.step
             event_id = ""
             if job.number:
-                event_id = self._tracer.emit_durable(job.encoded, job.number, self.disk)
+                event_id = self._tracer.emit_durable(job.encoded, job.number, disk.number)
             elif step.event is not None:
                 event_id = self._tracer.emit(step.event)
             if step.forgets and step.register.promised:
@@ -265,16 +362,15 @@ class Acceptors(Queries):
                 self.backlog.change(job.path, job.found, step.register)
             if step.taken:
                 self._cache.put(job.path, step.register)
-            self._landed(job, step.register)
-            answer(job.done, Committed(job.found, step.register, step.taken, event_id))
+            self._finish(disk, job, step.register)
+            notify(job.done, Committed(job.found, step.register, step.taken, event_id))
 
-    def _refuse(self, lost: list[Job], error: AmberioError, tries_again: bool) -> None:
+    def _refuse(self, disk: DataDisk, lost: list[PendingStep], error: AmberioError, tries_again: bool) -> None:
         """Fail these jobs, which are not on disk: the failed group and all that was decided on top of it.
 
         With `tries_again`, those that may use the reserve of the full disk are decided again, ahead of later steps.
         """
-        self._stop_if_unknowable(error)
-        for flight in self._in_flight.values():
+        for flight in self._flights(disk).values():
             flight.newest = None
         refused = []
         again: dict[str, list[Callable[[], None]]] = {}
@@ -287,12 +383,12 @@ class Acceptors(Queries):
         for path, retries in again.items():  # ahead of the steps that have come since
             self._in_flight[path].after[:0] = retries
         for job in refused:  # before a step that came later is answered
-            answer(job.done, error)
+            notify(job.done, error)
         for job in lost:
-            self._landed(job, None)
+            self._finish(disk, job, None)
 
-    def _landed(self, job: Job, published: Register | None) -> None:
-        self._commits.left(job)
+    def _finish(self, disk: DataDisk, job: PendingStep, published: Register | None) -> None:
+        self._commits[disk].left(job)
         flight = self._in_flight[job.path]
         flight.jobs -= 1
         if flight.jobs == 0:
@@ -300,82 +396,59 @@ class Acceptors(Queries):
         if published is not None and flight.readers:
             readers, flight.readers = flight.readers, []
             for found in readers:
-                answer(found, published)
+                notify(found, published)
         if flight.jobs == 0:
             for found in flight.readers:
                 self.read_then(job.path, found)
             for again in flight.after:
                 again()
 
-    def _read_cold(self, path: str, found: Found) -> None:
-        waiting = self._cold.get(path)
-        if waiting is not None:
-            waiting.append(found)
-            return
-        if len(self._cold) >= READS_MAX:
-            found(Overloaded(f"{len(self._cold)} reads wait for the disk already; slow down"))
-            return
-        self._cold[path] = [found]
-        if not self._to_fetch:
-            self._loop.call_soon(self._fetch_together)
-        self._to_fetch.append(path)
+    # -- floors (spec: Floor)
 
-    def _fetch_together(self) -> None:
-        """Fetch the paths of one iteration of the loop at once: the trip to the thread costs more than a query."""
-        paths, self._to_fetch = self._to_fetch, []
+    def floors(self, slots: Collection[int]) -> list[tuple[int, Register]]:
+        """The floor of each of these slots that has one: what is known of a path that has no row there."""
+        return [(slot, self._floors[slot]) for slot in slots if slot in self._floors]
 
-        def arrived(read: asyncio.Future[dict[str, Register]]) -> None:
-            for path in paths:
-                if read.exception() is None:
-                    self._arrived(path, partial(read.result().get, path), may_mend=True)
-                else:  # one bad row or page must not fail the others
-                    self._fetch(path, may_mend=True)
+    async def raise_floors(self, floors: Mapping[int, Register]) -> None:
+        """Raise the floors of slots that move here, durably; steps that were decided without them are done by then."""
+        for disk, own in self._by_disk(floors).items():
+            await disk.commit(partial(_raising, own))
+            self._publish_floors(own)
+            await self._await_steps(disk)
 
-        self._reader.ask(self._loop, lambda view: view.read_all(paths)).add_done_callback(arrived)
+    async def caught_up(self, floors: Mapping[int, Register], back: events.Back) -> None:
+        """Record that these slots have caught up. Each floor covers what the slot may have promised for any path.
 
-    def _fetch(self, path: str, may_mend: bool) -> None:
-        read = self._reader.ask(self._loop, lambda view: view.read_all([path]).get(path))
-        read.add_done_callback(lambda done: self._arrived(path, done.result, may_mend))
+        The floors and the trace event `back` are in the same transaction, so that a crash never leaves a slot that
+        seems complete with a floor that is too low.
+        """
+        for disk, own in self._by_disk(floors).items():
+            await self._caught_up(disk, own, back if own == floors else replace(back, slots=tuple(sorted(own))))
 
-    def _arrived(self, path: str, read: Callable[[], Register | None], may_mend: bool) -> None:
-        register: Register | AmberioError
-        try:
-            register = read() or self._without_row(path)
-            self._cache.put(path, register)
-        except CorruptRows as error:
-            register = self._lose(path, error.rows[0])
-        except Exception as error:
-            if may_mend and isinstance(error, CorruptPages):
-                self.mended().add_done_callback(lambda _: self._fetch(path, may_mend=False))
-                return
-            register = self._failed(error)
-        for found in self._cold.pop(path):
-            answer(found, register)
+    async def _caught_up(self, disk: DataDisk, floors: Mapping[int, Register], back: events.Back) -> None:
+        await self._commits[disk].idle()  # what was decided without these floors comes first
+        numbered: list[tuple[int, bytes]] = []
 
-    def _lose(self, path: str, row: CorruptRow) -> RegisterLost:
-        """Mark a register as lost: remove its row from the totals, and request its recovery."""
-        log.error("a row has rotted; it is recovered from other replicas", path=path, disk=self.disk)
-        self.metrics.corrupt_rows += 1
-        lost = self._lost[path] = RegisterLost(path, self._writer.promised_round)
-        self.digests.change(path, self._slot_of(path), row.accepted, NO_BALLOT)
-        self.backlog.forget(row.unshipped_bytes, row.is_quarantined)
-        self._loop.call_soon(self._on_lost, path)
-        return lost
+        def change(state: DiskState) -> Batch:
+            numbered[:] = [(disk.last_event + 1, encode_event(back))] if self._tracer.enabled else []
+            return replace(_raising(floors, state), behind=state.behind.difference(floors), events=numbered)
 
-    def report_lost(self, on_lost: Callable[[str], None]) -> None:
-        self._on_lost = on_lost
-        for path in self._lost:  # found while the node started
-            on_lost(path)
+        self._tracer.flush()
+        await disk.commit(change)
+        for number, encoded in numbered:
+            self._tracer.emit_durable(encoded, number, disk.number)
+        self._publish_floors(floors)
+        self._disks.set_behind(floors, False)
 
-    def found_corrupt(self, rows: Sequence[CorruptRow]) -> None:
-        """Handle corrupt rows. Registers that are still in memory are written again; the others are lost."""
-        for row in rows:
-            if not row.is_path_right:
-                # the original path now seems to have no register, and this replica would vote accordingly
-                what = f"a row says that it is {row.path!r}, and nobody knows which path it was"
-                self._stop_if_unknowable(InternalError(f"{what}; give the node an empty disk"))
-                return
-            self._write_again(row.path)
+    def _by_disk(self, floors: Mapping[int, Register]) -> dict[DataDisk, dict[int, Register]]:
+        by_disk: dict[DataDisk, dict[int, Register]] = {}
+        for slot, floor in floors.items():
+            by_disk.setdefault(self._disks.by_slot[slot], {})[slot] = floor
+        return by_disk
+
+    def _publish_floors(self, floors: Mapping[int, Register]) -> None:
+        self._floors |= raised_floors(self._floors, floors.items())
+        self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found anew, with the floor
 
     def _without_row(self, path: str) -> Register:
         """What is known of a path without a row; traced, as it results from steps on other paths."""
@@ -385,12 +458,45 @@ class Acceptors(Queries):
             self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))
         return floor
 
-    def _write_again(self, path: str) -> asyncio.Future[Committed | AmberioError]:
-        """Write a register again that is still in memory; otherwise it turns out to be lost."""
+    # -- corrupt rows
+
+    def report_lost(self, on_lost: Callable[[str], None]) -> None:
+        """Call `on_lost` with each path whose register is lost: those found so far, and later ones."""
+        self._on_lost = on_lost
+        for path in self._lost:  # found while the node started
+            on_lost(path)
+
+    def rewrite(self, path: str) -> asyncio.Future[Committed | AmberioError]:
+        """Replace a corrupt row by the register in memory. If there is none, the read finds that it is lost."""
         done: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
-        self.apply_then(path, self._slot_of(path), _as_it_is, into(done))
+        self.apply_then(path, self._slot_of(path), lambda register: Step(register, True, None), into(done))
         return done
 
+    def after_repair(self, disk: DataDisk, lost: Sequence[str], no_longer_waiting: Waiting) -> None:
+        """Rewrite what a rebuild has lost, and correct the totals."""
+        earlier = self._rewriting.get(disk)
 
-def _as_it_is(register: Register) -> Step:
-    return Step(register, True, None)
+        async def rewrite_all() -> None:
+            if earlier is not None:
+                await earlier
+            for first in range(0, len(lost), REWRITE_CONCURRENCY):
+                await asyncio.gather(*map(self.rewrite, lost[first : first + REWRITE_CONCURRENCY]))
+            await self._commits[disk].idle()
+            self.digests.compute(self._loop, disk)
+
+        self.backlog.lose(*no_longer_waiting)
+        self._rewriting[disk] = self._loop.create_task(rewrite_all())
+
+    def _lose(self, disk: DataDisk, path: str, row: CorruptRow) -> RegisterLost:
+        """Mark a register as lost: remove its row from the totals, and request its recovery."""
+        log.error("a row has rotted; it is recovered from other replicas", path=path, disk=disk.number)
+        self._corrupt_rows += 1
+        lost = self._lost[path] = RegisterLost(path, disk.state.number(PROMISED))
+        self.digests.change(path, self._slot_of(path), row.accepted, NO_BALLOT)
+        self.backlog.forget(row.unshipped_bytes, row.is_quarantined)
+        self._loop.call_soon(self._on_lost, path)
+        return lost
+
+
+def _raising(floors: Mapping[int, Register], state: DiskState) -> Batch:
+    return Batch(floors=raised_floors(state.floors, floors.items()))

@@ -31,11 +31,11 @@ Decide = Callable[[Register], Step]
 Recover = Callable[[int], Step]
 """Decides the step of an acceptor that has lost its register. The argument is a round above which it promised nothing.
 """
-Found = Callable[[Register | AmberioError], None]
-Done = Callable[[Committed | AmberioError], None]
+OnRead = Callable[[Register | AmberioError], None]
+OnCommitted = Callable[[Committed | AmberioError], None]
 
 
-def answer(callback: Callable[[T], None], reply: T) -> None:
+def notify(callback: Callable[[T], None], reply: T) -> None:
     """Call one caller's callback. Its errors are only logged, as other callers and the next commit wait behind it."""
     try:
         callback(reply)
@@ -43,17 +43,17 @@ def answer(callback: Callable[[T], None], reply: T) -> None:
         log.exception("the callback of a finished step failed")
 
 
-def into(answer: asyncio.Future[T]) -> Callable[[T], None]:
+def into(future: asyncio.Future[T]) -> Callable[[T], None]:
     """A callback that resolves a future, unless the future is already done or cancelled."""
 
-    def settle(found: T) -> None:
-        if not answer.done():
-            answer.set_result(found)
+    def resolve(found: T) -> None:
+        if not future.done():
+            future.set_result(found)
 
-    return settle
+    return resolve
 
 
-class Job:
+class PendingStep:
     """A step on its way to the disk. `encoded` is its durable event, if any, and the writer gives that its `number`.
 
     A step that was not taken also waits here, behind the steps that it saw: its answer must not reveal a state before
@@ -63,7 +63,7 @@ class Job:
     __slots__ = ("decide", "done", "encoded", "found", "number", "path", "size_bytes", "slot", "step")
 
     def __init__(
-        self, path: str, slot: int, found: Register, step: Step, done: Done, decide: Decide | None = None
+        self, path: str, slot: int, found: Register, step: Step, done: OnCommitted, decide: Decide | None = None
     ) -> None:
         self.path = path
         self.slot = slot

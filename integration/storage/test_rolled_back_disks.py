@@ -31,7 +31,7 @@ def snapshot(nodes: Nodes, node: str) -> Path:
 
 def mark(directory: Path, disk: str = "") -> int:
     """How far a disk has got: the one in this directory, or another node's, as far as this one knows."""
-    key = f"mark/{disk}" if disk else "mark"
+    key = f"watermark/{disk}" if disk else "watermark"
     return row(directory / "registers.db", f"SELECT coalesce(max(value), 0) FROM node WHERE key = '{key}'")
 
 

@@ -15,15 +15,14 @@ from impl.protocol.rejoining import may_count
 class Kept:
     """The disks of a node, of which the first may have come further."""
 
-    disk_generation = 1
-    is_restored = False
+    restored_at = 0
 
     def __init__(self, **known: int) -> None:
-        self.marks: dict[int, int] = {1: 5, 2: 7}
-        self.known_marks: Mapping[str, int] = {name.replace("_", "/"): mark for name, mark in known.items()}
+        self.own: dict[int, int] = {1: 5, 2: 7}
+        self.known: Mapping[str, int] = {name.replace("_", "/"): mark for name, mark in known.items()}
 
-    async def keep_marks(self, known: Mapping[str, int]) -> None:
-        self.known_marks = dict(known)
+    async def persist(self, known: Mapping[str, int]) -> None:
+        self.known = dict(known)
 
 
 class Clock(RealClock):
@@ -55,7 +54,7 @@ def test_the_known_mark_of_a_disk_never_falls_and_is_persisted(marks_seen: list[
     for mark in marks_seen:
         marks.merge("n2", {"n2/1": mark, "stranger/1": 9})
     asyncio.run(marks.keep())
-    assert kept.known_marks == {"n2/1": max(4, *marks_seen)} if marks_seen else {"n2/1": 4}
+    assert kept.known == {"n2/1": max(4, *marks_seen)} if marks_seen else {"n2/1": 4}
 
 
 def test_a_disk_is_an_old_copy_exactly_if_another_node_has_seen_a_higher_mark() -> None:

@@ -35,8 +35,8 @@ from impl.node.maintenance.garbage_collector import of_uploads
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.tiering import evict_after_ms, may_evict
-from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
+from impl.storage.store import Store
 from impl.storage.uses import Part
 from impl.trace import Tracer
 
@@ -81,7 +81,7 @@ class Evictor(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Maintenance,
+        store: Store,
         parts: PartStore,
         lister: Lister,
         tracer: Tracer,
@@ -144,7 +144,7 @@ class Evictor(Collector):
         sizes: dict[Part, int] = {}
         after: str | None = ""
         while after is not None and len(sizes) < FILES_MAX:
-            page = await self._store.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, PAGE)
             after = page.next_after
             for _, slot, register in page.registers:
                 head = register.head
@@ -162,7 +162,7 @@ class Evictor(Collector):
         self._parts.uses.consider_evicting(oldest_first)
         await self._judge(candidates)
         unnamed = {digest for (_, digest), candidate in candidates.items() if not candidate.paths}
-        for path, digest in await self._store.imported_among(unnamed) if unnamed else ():
+        for path, digest in await self._store.queries.imported_among(unnamed) if unnamed else ():
             if cached := candidates.get((self._locate(path)[0], digest)):
                 cached.is_cache = True
         going = {digest for (_, digest), candidate in candidates.items() if candidate.is_archived}
@@ -192,7 +192,7 @@ class Evictor(Collector):
         after: str | None = ""
         unreadable: set[int] = set()
         while after is not None:
-            page = await self._store.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, PAGE)
             after = page.next_after
             unreadable |= {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:
@@ -249,7 +249,7 @@ class Evictor(Collector):
 
     async def _why_unconfirmed(self, path: str) -> str:
         """Why the archive does not confirm that it has this path's head; "" if it does."""
-        head = await self._store.look(path, lambda register: register.head)
+        head = await self._store.registers.inspect(path, lambda register: register.head)
         try:
             if head is not None and await self._is_held(path, head):
                 return ""
@@ -260,7 +260,9 @@ class Evictor(Collector):
     async def _still(self, candidate: _Candidate, traced: set[tuple[str, bool]]) -> bool:
         """Do all paths that refer to this part still allow eviction? If so, trace it, once for each path."""
         for path in sorted(candidate.paths):
-            if not await self._store.look(path, partial(self._lets_go, path, candidate.is_uploading, traced)):
+            if not await self._store.registers.inspect(
+                path, partial(self._lets_go, path, candidate.is_uploading, traced)
+            ):
                 return False
         return True
 

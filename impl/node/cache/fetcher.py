@@ -30,8 +30,8 @@ from impl.model import ARCHIVED_ETAG, PART_BYTES, SYSTEM_START, Head, PartRef
 from impl.node.cache.reach import Reach
 from impl.node.cache.tier import Tier
 from impl.node.coordinator.uploads import Source
-from impl.storage.interface import ImportedParts
 from impl.storage.parts import PartStore, sha256
+from impl.storage.queries import Queries
 
 P = ParamSpec("P")
 
@@ -41,10 +41,10 @@ log = structlog.get_logger(__name__)
 class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
-    def __init__(self, tier: Tier, store: ImportedParts, parts: PartStore, reach: Reach) -> None:
+    def __init__(self, tier: Tier, queries: Queries, parts: PartStore, reach: Reach) -> None:
         self._settings = tier.settings
         self._archive = tier.archive
-        self._store = store
+        self._queries = queries
         self._kept = parts
         self._reach = reach
         self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
@@ -107,7 +107,7 @@ class Fetcher(Collector):
     async def _window(self, path: str, slot: int, head: Head, number: int) -> bytes:
         """One window of an imported body, from this disk if it is cached."""
         etag = _archived_etag(head)
-        digest = await self._store.imported_part(path, etag, number)
+        digest = await self._queries.imported_part(path, etag, number)
         if digest is not None:
             with contextlib.suppress(NeverWritten, ChecksumMismatch):
                 return await self._kept.get(slot, digest)
@@ -120,7 +120,7 @@ class Fetcher(Collector):
         digest = await asyncio.to_thread(sha256, chunks)
         try:
             await self._kept.put(slot, digest, chunks, verified=True)
-            await self._store.keep_imported_part(path, etag, number, digest)
+            await self._queries.keep_imported_part(path, etag, number, digest)
         except AmberioError as error:
             log.warning("what was read of an imported object is not kept", path=path, error=str(error))
         return b"".join(chunks)

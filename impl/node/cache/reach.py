@@ -10,7 +10,7 @@ import structlog
 from impl.config.tiers import ArchiveSettings
 from impl.errors import ArchiveError
 from impl.node.cache.tier import Tier
-from impl.storage.interface import Counters
+from impl.storage.records import NodeRecords
 
 EVERY_S: Final = 5.0
 
@@ -25,10 +25,10 @@ def key_of(settings: ArchiveSettings) -> str:
 class Reach:
     """Whether the archive is reachable; `trouble` says why it does not answer, None if it does."""
 
-    def __init__(self, tier: Tier, store: Counters, was_there: bool) -> None:
+    def __init__(self, tier: Tier, records: NodeRecords, was_there: bool) -> None:
         self._settings = tier.settings
         self._archive = tier.archive
-        self._store = store
+        self._records = records
         self._was_there = was_there
         self._has_responded = False
         self.trouble: str | None = None
@@ -46,7 +46,7 @@ class Reach:
             log.info("the archive answers again")
         self._has_responded, self.trouble = True, None
         if not self._was_there:
-            await self._store.remember(key_of(self._settings), 1)
+            await self._records.set_counter(key_of(self._settings), 1)
             self._was_there = True
 
     def failed(self, error: ArchiveError) -> None:

@@ -38,7 +38,7 @@ from impl.node.cache.tier import Tier
 from impl.node.topology import Topology
 from impl.protocol.messages import Refused
 from impl.protocol.tiering import on_quarantine
-from impl.storage.interface import ArchiveQueue
+from impl.storage.store import Store
 
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
 """Errors of this cluster that prevent a shipment; the archive is not at fault."""
@@ -62,7 +62,7 @@ class Refusals:
         self,
         topology: Topology,
         tier: Tier,
-        store: ArchiveQueue,
+        store: Store,
         shipper: Shipper,
         peers: Peers,
         *,
@@ -123,7 +123,9 @@ class Refusals:
         self._failures.pop(path, None)
         why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped)
         slot, group = self._locate(path)
-        committed = await self._store.apply(path, slot, partial(on_quarantine, generation=generation, why=why))
+        committed = await self._store.registers.apply(
+            path, slot, partial(on_quarantine, generation=generation, why=why)
+        )
         if committed.taken:
             others = [node for node in group.nodes if node != self._node_id]
             self._peers.report_refused(others, Refused(path, generation, why))
@@ -131,7 +133,7 @@ class Refusals:
 
     async def named(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next `limit` paths that are set aside here, and why."""
-        return await self._store.quarantined(after, limit)
+        return await self._store.queries.quarantined(after, limit)
 
     async def retry(self, path: str) -> Shipped:
         """Ship a path now. Raises what Shipper does, and NeverWritten."""
@@ -145,7 +147,7 @@ class Refusals:
 
         Raises NeverWritten if it is not set aside here, and what `quarantined` does.
         """
-        register = await self._store.read(path)
+        register = await self._store.registers.read(path)
         if register.quarantined is None:
             raise NeverWritten(f"{path!r} is not set aside on this node; GET /_/api/v1/archive names what is")
         await self.quarantined(path, register.generation, register.quarantined.reason, is_dropped=True)
@@ -154,7 +156,7 @@ class Refusals:
     async def retry_due(self) -> None:
         """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError."""
         after = ""
-        while page := await self._store.quarantined(after, PAGE):
+        while page := await self._store.queries.quarantined(after, PAGE):
             for path, why in page:
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
                 if is_ours and not why.is_dropped and not await self._is_over(path):

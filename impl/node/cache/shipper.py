@@ -29,7 +29,7 @@ from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_finalize, on_invalidate, way_of
-from impl.storage.interface import Registers
+from impl.storage.registers import Registers
 from impl.storage.steps import Committed
 from impl.trace import Tracer
 
@@ -67,7 +67,7 @@ class Shipper:
         self,
         topology: Topology,
         tier: Tier,
-        store: Registers,
+        registers: Registers,
         reader: Reader,
         uploads: Uploads,
         fetcher: Fetcher,
@@ -81,7 +81,7 @@ class Shipper:
         self._cluster_id = topology.identity.cluster_id
         self._settings = tier.settings
         self._archive = tier.archive
-        self._store = store
+        self._registers = registers
         self._peers = peers
         self._reader = reader
         self._uploads = uploads
@@ -136,7 +136,7 @@ class Shipper:
             slot, _ = self._locate(path)
             if not looked.is_held:
                 doubt = partial(on_invalidate, path=path, generation=archived, cause=looked.event)
-                await self._store.apply(path, slot, doubt)
+                await self._registers.apply(path, slot, doubt)
                 return False
             finalize = partial(
                 on_finalize,
@@ -146,7 +146,7 @@ class Shipper:
                 request_lifetime_s=self._settings.request_lifetime_s,
                 cause=looked.event,
             )
-            committed = await self._store.apply(path, slot, finalize)
+            committed = await self._registers.apply(path, slot, finalize)
             if committed.taken:
                 self._report(path, committed)
             return True
@@ -188,7 +188,7 @@ class Shipper:
         known = await self._reader.known(path)
         if known.head is not None:
             return known
-        own = present((await self._store.read(path)).head)
+        own = present((await self._registers.read(path)).head)
         return await self._reader.chosen_again(path) if own is not None and own.deleted else known
 
     def _left_s(self, began_s: float) -> float:
@@ -197,7 +197,7 @@ class Shipper:
 
     async def _look(self, path: str, known: Known, head: Head) -> Looked | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
-        await self._store.read(path)  # traces the register as this incarnation found it
+        await self._registers.read(path)  # traces the register as this incarnation found it
         seen = await self._seen(path)
         if seen.generation > head.generation:
             # read after the look: whatever the archive holds was chosen before
@@ -298,7 +298,7 @@ class Shipper:
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
             decide = partial(on_confirm, path=path, generation=generation, by=by, cause=event)
-            committed = await self._store.apply(path, slot, decide)
+            committed = await self._registers.apply(path, slot, decide)
             if committed.taken:
                 self._report(path, committed)
         return Shipped(generation, event)

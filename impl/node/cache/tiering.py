@@ -45,8 +45,8 @@ from impl.node.coordinator.reader import Known
 from impl.node.coordinator.uploads import Source
 from impl.node.topology import Locate
 from impl.protocol.change import Change
-from impl.storage.interface import Lists
 from impl.storage.parts import PartStore
+from impl.storage.queries import Queries
 
 THROUGH_S: Final = 30.0
 """How long a client waits for the archive."""
@@ -109,7 +109,7 @@ class Exchange:
 class Tiering(Collector):
     """The archive's part in the requests of one node."""
 
-    def __init__(self, tier: Tier, exchange: Exchange, store: Lists, parts: PartStore, locate: Locate) -> None:
+    def __init__(self, tier: Tier, exchange: Exchange, queries: Queries, parts: PartStore, locate: Locate) -> None:
         self._settings = tier.settings
         self._archive = tier.archive
         self._shipper = exchange.shipper
@@ -120,7 +120,7 @@ class Tiering(Collector):
         self._evictor = exchange.evictor
         self.tasks = exchange.tasks
         self.importer = exchange.importer
-        self._store = store
+        self._queries = queries
         self._parts = parts
         self._locate = locate
         self._waiting: set[asyncio.Task[object]] = set()
@@ -305,7 +305,7 @@ class Tiering(Collector):
 
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[Indexed], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""
-        rows = await self._store.scan(prefix, after, limit)
+        rows = await self._queries.scan(prefix, after, limit)
         found = []
         for path, register in rows.registers:
             head = register.head

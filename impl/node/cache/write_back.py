@@ -24,7 +24,7 @@ from impl.node.cache.shipper import Shipper
 from impl.node.in_use import Places
 from impl.node.replica.records import Records
 from impl.node.topology import Topology
-from impl.storage.interface import ArchiveQueue
+from impl.storage.store import Store
 
 PAGE_MAX: Final = 256
 POLL_S: Final = 1.0
@@ -69,7 +69,7 @@ class WriteBackScheduler:
         self,
         topology: Topology,
         settings: ArchiveSettings,
-        store: ArchiveQueue,
+        store: Store,
         shipper: Shipper,
         refusals: Refusals,
         records: Records,
@@ -101,7 +101,7 @@ class WriteBackScheduler:
         self._oldest_ms: int | None = None
         # when the queue was last empty, by a monotonic clock; entries of an earlier process may have waited longer
         self._waiting_since_s = clock.monotonic_s()
-        self._is_left_over = store.backlog.registers > 0
+        self._is_left_over = store.registers.backlog.registers > 0
         self.failures = 0
         self.finalized = 0
         self.doubted = 0
@@ -127,16 +127,16 @@ class WriteBackScheduler:
     @property
     def pending(self) -> tuple[int, int]:
         """Number of registers here that are not shipped yet, by any node, and their bytes."""
-        return self._store.backlog.registers, self._store.backlog.size_bytes
+        return self._store.registers.backlog.registers, self._store.registers.backlog.size_bytes
 
     @property
     def quarantined(self) -> int:
         """Number of registers set aside here."""
-        return self._store.backlog.quarantined
+        return self._store.registers.backlog.quarantined
 
     def check_free_space(self) -> None:
         """Raises Overloaded if the backlog is too large or too old to take more writes."""
-        size_bytes = self._store.backlog.size_bytes
+        size_bytes = self._store.registers.backlog.size_bytes
         if size_bytes > self._settings.lag_bytes_max:
             raise Overloaded(
                 f"{size_bytes} bytes wait for the archive, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
@@ -155,14 +155,14 @@ class WriteBackScheduler:
 
         Raises InternalError if the queue cannot be read.
         """
-        self._store.backlog.grew.clear()
+        self._store.registers.backlog.grew.clear()
         after = NOTHING_AFTER
         waiting: set[str] = set()
         # under steady writes the queue has no end, yet what is passed over must get another turn
         # (the total falls below 0 as registers change that were written before their path had a mode)
-        for _ in range(max(0, self._store.backlog.registers) // PAGE_MAX + 2):
-            page = await self._store.unshipped(after, PAGE_MAX)
-            oldest = await self._store.unshipped(NOTHING_AFTER, 1) if waiting else page
+        for _ in range(max(0, self._store.registers.backlog.registers) // PAGE_MAX + 2):
+            page = await self._store.queries.unshipped(after, PAGE_MAX)
+            oldest = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else page
             self._oldest_ms = oldest[0].since_ms if oldest else None
             for row in page:
                 waiting.add(row.path)
@@ -195,7 +195,7 @@ class WriteBackScheduler:
         """Wait until there may be something to ship and any pause for the archive is over."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
-                await self._store.backlog.grew.wait()
+                await self._store.registers.backlog.grew.wait()
         pause_s = self._paused_until_s - self._clock.monotonic_s()
         if pause_s > 0:
             await self._clock.sleep(pause_s)
@@ -241,7 +241,7 @@ class WriteBackScheduler:
     async def _ship(self, path: str, is_ours: bool) -> None:
         generation = 0
         try:
-            generation = (await self._store.read(path)).generation
+            generation = (await self._store.registers.read(path)).generation
             # the node that should ship may not have this head, if it was down when it was written
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
             if shipped is not None and shipped.generation < generation:
@@ -314,7 +314,7 @@ class WriteBackScheduler:
         after = ""
         seen: set[str] = set()
         while True:
-            page = await self._store.unfinalized(after, PAGE_MAX)
+            page = await self._store.queries.unfinalized(after, PAGE_MAX)
             for path, archived in page:
                 seen.add(path)
                 now_s = self._clock.monotonic_s()

@@ -41,7 +41,7 @@ from impl.protocol.proposer import (
 )
 from impl.protocol.rejoining import enough_others, is_sole_receiver, on_recover, on_rejoin
 from impl.protocol.write_ids import check_attempt
-from impl.storage.interface import Registers
+from impl.storage.registers import Registers
 from impl.trace import Tracer
 
 Came = TypeVar("Came")
@@ -93,7 +93,7 @@ class Coordinator:
     def __init__(
         self,
         topology: Topology,
-        store: Registers,
+        registers: Registers,
         replica: Replica,
         pinning: PartPinning,
         rounds: Rounds,
@@ -107,7 +107,7 @@ class Coordinator:
         self._node_id = topology.node_id
         self._topology = topology
         self._locate = topology.locate
-        self._store = store
+        self._registers = registers
         self._replica = replica
         self._pinning = pinning
         self._peers = peers
@@ -185,12 +185,12 @@ class Coordinator:
     async def _receive(self, operation: _Operation) -> Head | None:
         path, operation.reply_epoch = operation.path, self._reply_epoch
         self._leases.take(path)
-        ballot = await self._rounds.fresh(max(operation.highest, (await self._store.read(path)).promised))
+        ballot = await self._rounds.fresh(max(operation.highest, (await self._registers.read(path)).promised))
         states = await self._prepare(operation, ballot)
         head = (await self._propose(operation, ballot, states)).result.head
         self._leases.take(path)  # it would only displace those of clients
         # the quorum need not include this node, which may still be writing, or fetching parts
-        while (own := await self._store.read(path)).accepted < ballot:
+        while (own := await self._registers.read(path)).accepted < ballot:
             if own.promised > ballot:
                 raise _Lost(own.promised)
             if self._clock.monotonic_s() >= operation.deadline_s:
@@ -198,7 +198,7 @@ class Coordinator:
             self._check_epoch(operation)
             await self._clock.sleep(self._timing.backoff_first_s)
         self._check_epoch(operation)
-        records.take_over(self._store, path, operation.slot, states.values())
+        records.take_over(self._registers, path, operation.slot, states.values())
         return head
 
     async def _rejoin(self, operation: _Operation) -> bool:
@@ -207,7 +207,7 @@ class Coordinator:
         path, group = operation.path, operation.group
         above = operation.highest
         try:
-            if (await self._store.read(path)).promised:
+            if (await self._registers.read(path)).promised:
                 return False
         except RegisterLost as lost:
             above = max(above, Ballot(lost.promised_round, self._node_id))
@@ -226,8 +226,8 @@ class Coordinator:
         recover = partial(on_recover, ballot=ballot, rejoin=decide)
         async with self._pinning.held(path, highest_accepted(states).head, may_be_lost=True):
             self._check_reply_epoch(operation)
-            committed = await self._store.apply(path, operation.slot, decide, recover)
-        records.take_over(self._store, path, operation.slot, states.values())
+            committed = await self._registers.apply(path, operation.slot, decide, recover)
+        records.take_over(self._registers, path, operation.slot, states.values())
         if committed.taken and committed.register.accepted == ballot:
             # if too few accept it, the next read of the path completes it, as after a coordinator that died
             tally = Tally(group, ballot, group.write_quorum, "accept")
@@ -259,10 +259,10 @@ class Coordinator:
         operation.reply_epoch = self._reply_epoch
         try:
             # the read also traces the register as this incarnation found it, before any other event of ours
-            own = await self._store.read(operation.path)
+            own = await self._registers.read(operation.path)
         except RegisterLost:
             await self._rejoin(operation)
-            own = await self._store.read(operation.path)
+            own = await self._registers.read(operation.path)
         lease = self._leases.take(operation.path)
         if lease is not None and still_holds(lease, own):
             return await self._propose(operation, lease.ballot, dict(lease.states))
@@ -323,7 +323,7 @@ class Coordinator:
         )
         try:
             async with self._pinning.held(operation.path, result.head):
-                committed = await self._store.apply(operation.path, operation.slot, decide)
+                committed = await self._registers.apply(operation.path, operation.slot, decide)
         except NotReady:
             return None  # parts are missing here; others may have them, and accept the head
         if not committed.taken:

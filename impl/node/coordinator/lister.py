@@ -34,9 +34,9 @@ from impl.node.replica.replica import refuse_if_behind, respond_to_scan
 from impl.node.topology import Topology
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
-from impl.storage import packed
 from impl.storage.cache import content_bytes
-from impl.storage.interface import Lists
+from impl.storage.listing import summaries, unpacked
+from impl.storage.queries import Queries
 from impl.summary import Summary, summary_of
 from impl.trace import Tracer
 
@@ -112,7 +112,7 @@ class Lister:
     def __init__(
         self,
         topology: Topology,
-        store: Lists,
+        queries: Queries,
         reader: Reader,
         peers: Peers,
         tracer: Tracer,
@@ -122,7 +122,7 @@ class Lister:
         self._node_id = topology.node_id
         self._topology = topology
         self._locate = topology.locate
-        self._store = store
+        self._queries = queries
         self._peers = peers
         self._tracer = tracer
         self._reader = reader
@@ -178,7 +178,7 @@ class Lister:
         if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
             return None
         others = (page.rows.packed for page in pages.values())
-        return packed.summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
+        return summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
 
     async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
         """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""
@@ -226,7 +226,7 @@ class Lister:
 
     async def has_here(self, prefix: str) -> bool:
         """Does this node itself have a path that starts with `prefix`? No other node is asked."""
-        rows = await self._store.scan(prefix, None, 1, with_tombstones=False)
+        rows = await self._queries.scan(prefix, None, 1, with_tombstones=False)
         return bool(rows.registers)
 
     async def _scan(self, scan: wire.Scan, *, by_share: bool) -> dict[str, _Page]:
@@ -270,7 +270,7 @@ class Lister:
             scan = msgspec.structs.replace(scan, limit=_likely_most(scan.limit, self._shares.get(node, 1.0)))
         try:
             if node == self._node_id:
-                rows = await respond_to_scan(self._store, self._tracer, scan)
+                rows = await respond_to_scan(self._queries, self._tracer, scan)
             else:
                 rows = await self._peers.scan(node, scan, self._timing.step_s)
         except AmberioError as error:
@@ -278,7 +278,7 @@ class Lister:
         return node, _Page(scan, rows)
 
     def _answer(self, node: str, page: _Page) -> _Response:
-        scan, rows = page.scan, packed.unpacked(page.rows)
+        scan, rows = page.scan, unpacked(page.rows)
         until = rows.end.encode() if rows.has_more else None
         if node not in self._has_only_own:
             rows = self._held_by(node, rows)
@@ -327,7 +327,7 @@ class Lister:
             deletions = [row for row in deletions if node in self._locate(row[0])[1].nodes]
         try:
             if node == self._node_id:
-                lacking = await self._store.lacking(deletions)
+                lacking = await self._queries.lacking(deletions)
             else:
                 lacking = await self._peers.lacking(node, deletions, self._timing.step_s)
         except AmberioError:
@@ -380,8 +380,8 @@ class Lister:
     async def _at(self, node: str, paths: list[str]) -> Rows:
         try:
             if node == self._node_id:
-                refuse_if_behind(self._store)
-                return await self._store.at(paths)
+                refuse_if_behind(self._queries)
+                return await self._queries.at(paths)
             return await self._peers.at(node, paths, self._timing.step_s)
         except AmberioError:
             return Rows([], has_more=True)

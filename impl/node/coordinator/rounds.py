@@ -12,23 +12,23 @@ then.
 
 from impl.model import Ballot
 from impl.node.limits import ROUNDS_BLOCK
-from impl.storage.interface import DiskGenerationRecord
+from impl.storage.records import NodeRecords
 
 
 class Rounds:
     """Issues the ballots of one life of a node. Rounds of a block that a crash leaves unused are skipped."""
 
-    def __init__(self, node_id: str, store: DiskGenerationRecord) -> None:
+    def __init__(self, node_id: str, records: NodeRecords) -> None:
         self._node_id = node_id
-        self._store = store
-        self._disk_generation = store.disk_generation
+        self._records = records
+        self._disk_generation = records.disk_generation
         self._next = self._own(1)
         self._limit = 0
 
     async def open(self) -> None:
         assert self._disk_generation > 0, "a node that does not know its life must propose nothing"
         count = self._block
-        first = await self._store.reserve_rounds(count)
+        first = await self._records.reserve_rounds(count)
         self._next, self._limit = self._own(first), first + count
 
     async def fresh(self, above: Ballot) -> Ballot:
@@ -37,7 +37,7 @@ class Rounds:
         while self._next >= self._limit:
             # concurrent calls may move both while this one waits, so only what was requested here counts
             count = self._next - self._limit + self._block
-            first = await self._store.reserve_rounds(count)
+            first = await self._records.reserve_rounds(count)
             self._limit = max(self._limit, first + count)
             self._next = max(self._next, self._own(first))
         ballot = Ballot(self._next, self._node_id)

@@ -22,7 +22,7 @@ from impl.node.erasure.totals import Totals
 from impl.node.node import Requests
 from impl.node.topology import Topology
 from impl.protocol.change import Change
-from impl.storage.interface import Maintenance
+from impl.storage.store import Store
 
 PAGE: Final = 500
 REGISTER_BYTES: Final = 512
@@ -40,7 +40,7 @@ class Converter:
     def __init__(
         self,
         topology: Topology,
-        store: Maintenance,
+        store: Store,
         requests: Requests,
         holders: Holders,
         homes: Homes,
@@ -73,7 +73,9 @@ class Converter:
         hints, self._hints = self._hints, {}
         for path in hints if self._epochs.current.is_finalized else ():
             await self._try(
-                path, self._topology.locate(path)[0], await self._store.look(path, lambda found: found.head)
+                path,
+                self._topology.locate(path)[0],
+                await self._store.registers.inspect(path, lambda found: found.head),
             )
 
     async def convert(self) -> bool:
@@ -81,7 +83,7 @@ class Converter:
         is_done = True
         after: str | None = ""
         while after is not None and self._epochs.current.is_finalized:
-            page = await self._store.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, PAGE)
             after = page.next_after
             for path, slot, register in page.registers:
                 is_done &= await self._try(path, slot, register.head)

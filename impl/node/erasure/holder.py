@@ -20,8 +20,8 @@ from impl.node.erasure.calls import Ask, Found, Listed
 from impl.node.erasure.totals import Totals
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
-from impl.storage.interface import Health
-from impl.storage.shards import ShardStore
+from impl.storage.disks import DiskSet
+from impl.storage.parts import ShardStore
 from impl.trace import Tracer
 
 UNREADABLE_MAX: Final = 100_000
@@ -50,7 +50,7 @@ class Holder:
     """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
 
     def __init__(
-        self, topology: Topology, files: ShardStore, health: Health, totals: Totals, *, tracer: Tracer, clock: Clock
+        self, topology: Topology, files: ShardStore, health: DiskSet, totals: Totals, *, tracer: Tracer, clock: Clock
     ) -> None:
         self._topology = topology
         self._files = files

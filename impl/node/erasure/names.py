@@ -27,7 +27,7 @@ from impl.node.erasure.stripes import Stripes
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
-from impl.storage.interface import Store
+from impl.storage.store import Store
 from impl.trace import Tracer
 
 PAGE: Final = 500
@@ -110,7 +110,7 @@ class Names:
         needed = self._walks[walk] = set(self.pins)
         unknown = {slot for slot, _ in asked if not self._knows(slot)}
         try:
-            await self._store.await_steps()  # a step whose caller was cancelled has lost its pins
+            await self._store.registers.await_steps()  # a step whose caller was cancelled has lost its pins
             async for slot, stripes in self._named():
                 if stripes is None:
                     unknown.add(slot)
@@ -129,7 +129,7 @@ class Names:
         """The slot and the stripes of each head here; None for a row that has rotted, and may name any."""
         after: str | None = ""
         while after is not None:
-            page = await self._store.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, PAGE)
             after = page.next_after
             for row in page.corrupt:
                 yield self._topology.locate(row.path)[0], None
@@ -139,7 +139,7 @@ class Names:
 
     def _knows(self, slot: int) -> bool:
         is_replica = self._topology.node_id in self._topology.groups[slot].nodes
-        return is_replica and self._store.is_serving(slot) and slot not in self._store.behind
+        return is_replica and self._store.disks.is_serving(slot) and slot not in self._store.disks.behind
 
     def _check_able(self, epoch: int) -> None:
         if self._topology.epoch != epoch or not self._marks.is_confirmed:

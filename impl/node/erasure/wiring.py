@@ -63,7 +63,7 @@ class Striping:
         epochs, liveness, healing = common.record.epochs, common.liveness, common.settings.healing
         self._common = common
         self.totals = totals = Totals()
-        self._holder = Holder(topology, common.shards, store, totals, tracer=tracer, clock=clock)
+        self._holder = Holder(topology, common.shards, store.disks, totals, tracer=tracer, clock=clock)
         self.holders = holders = Holders(topology, self._holder, common.peers, liveness, common.timing)
         holders.answer = self._answer
         homes = Homes(epochs, common.settings.bodies)

@@ -49,8 +49,8 @@ from impl.node.coordinator.uploads import Uploads
 from impl.node.topology import Topology
 from impl.protocol.garbage import grace_is_over, named_by, named_by_uploads
 from impl.protocol.tiering import may_evict
-from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
+from impl.storage.store import Store
 from impl.storage.uses import Part
 
 FILES_MAX: Final = 100_000
@@ -101,7 +101,7 @@ class GarbageCollector(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Maintenance,
+        store: Store,
         parts: PartStore,
         uploads: Uploads,
         lister: Lister,
@@ -150,7 +150,7 @@ class GarbageCollector(Collector):
             log.warning("uploads that are over are not ended", reason=str(error))
         slots: list[int] = []
         present: set[Part] = set()
-        mine = [slot for slot in self._slots if self._store.is_serving(slot)]
+        mine = [slot for slot in self._slots if self._store.disks.is_serving(slot)]
         for first in range(0, len(mine), SLOT_CONCURRENCY):
             some = mine[first : first + SLOT_CONCURRENCY]
             slots += some
@@ -180,7 +180,7 @@ class GarbageCollector(Collector):
         now_s = self._clock.monotonic_s()
         # Sorted, as only so many are remembered: the order of a set would make two runs of one seed differ.
         since_s = self._parts.uses.seen(present - unused, sorted(unused), now_s)
-        over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.is_serving(part[0])]
+        over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.disks.is_serving(part[0])]
         if over:
             await self._discard(over)
         for slot in sorted({slot for slot, _ in missing}):
@@ -193,7 +193,7 @@ class GarbageCollector(Collector):
         """
         after: str | None = ""
         while after is not None:
-            page = await self._store.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, PAGE)
             after = page.next_after
             self._unreadable |= slots & {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:
@@ -207,7 +207,7 @@ class GarbageCollector(Collector):
             await self._clock.sleep(PAGE_REST_S)
 
     async def _discard(self, unused: Sequence[Part]) -> None:
-        await self._store.await_steps()
+        await self._store.registers.await_steps()
         began_s = self._clock.monotonic_s()
         uploading = await of_uploads(self._lister, {digest for _, digest in unused})
         count = 0

@@ -28,7 +28,7 @@ from impl.protocol.acceptor import on_adopt
 from impl.protocol.change import READ
 from impl.protocol.messages import Read, State
 from impl.protocol.tombstones import needs_no_tombstone
-from impl.storage.interface import ReplicaState
+from impl.storage.store import Store
 
 HEAL_CONCURRENCY: Final = 8
 """More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""
@@ -66,7 +66,7 @@ class Healer:
     def __init__(
         self,
         topology: Topology,
-        store: ReplicaState,
+        store: Store,
         pinning: PartPinning,
         coordinator: Coordinator,
         peers: Peers,
@@ -136,14 +136,14 @@ class Healer:
         A receiver does not count yet: healing would copy its slots a second time, and past the rate limit.
         """
         theirs = await self._peers.digests(node, self._timing.step_s)
-        ours = self._store.digests.all()
+        ours = self._store.registers.digests.all()
         return {
             slot
             for slot, digest in theirs.items()
             if digest != ours.get(slot, 0)
             and {node, self._node_id} <= set(self._groups[slot].source.nodes)
-            and self._store.is_serving(slot)
-            and slot not in self._store.behind
+            and self._store.disks.is_serving(slot)
+            and slot not in self._store.disks.behind
         }
 
     async def heal(
@@ -152,10 +152,10 @@ class Healer:
         """For each of these paths, adopt what `node` has accepted if its ballot is higher than ours."""
         behind: list[str] = []
         for path, accepted in ballots:
-            if self._locate(path)[0] in self._store.behind:
+            if self._locate(path)[0] in self._store.disks.behind:
                 continue  # this replica lost its disk, and takes over what the others have (rejoiner.py)
             try:
-                own = (await self._store.read(path)).accepted
+                own = (await self._store.registers.read(path)).accepted
             except RegisterLost:
                 continue  # the recoverer takes care of it
             if accepted > own:
@@ -181,15 +181,15 @@ class Healer:
         """Adopt what `node` has; False if that is only a tombstone, and we need none."""
         read, epoch = next(self._reads), self._topology.epoch
         found = await self._ask(node, path, read)
-        if needs_no_tombstone(await self._store.read(path), found):
+        if needs_no_tombstone(await self._store.registers.read(path), found):
             return False
         if epoch != self._topology.epoch or self._topology.is_foreign(path):
             raise NotReady("the membership has changed meanwhile")
         slot, _ = self._locate(path)
         decide = partial(on_adopt, path=path, read=read, found=found)
         async with self._pinning.held(path, found.head):
-            committed = await self._store.apply(path, slot, decide)
-        records.take_over(self._store, path, slot, (found,))
+            committed = await self._store.registers.apply(path, slot, decide)
+        records.take_over(self._store.registers, path, slot, (found,))
         if not committed.taken and found.accepted > committed.found.accepted:
             await self._coordinator.run(path, READ)
         return True

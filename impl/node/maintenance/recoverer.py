@@ -16,7 +16,7 @@ from impl import metrics
 from impl.environment import Clock
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.node.coordinator.coordinator import Coordinator
-from impl.storage.interface import Registers
+from impl.storage.registers import Registers
 
 AT_ONCE_MAX: Final = 8
 AGAIN_S: Final = 1.0
@@ -30,15 +30,15 @@ log = structlog.get_logger(__name__)
 class Recoverer(Collector):
     """Recovers the lost registers of one node."""
 
-    def __init__(self, store: Registers, coordinator: Coordinator, clock: Clock) -> None:
-        self._store = store
+    def __init__(self, registers: Registers, coordinator: Coordinator, clock: Clock) -> None:
+        self._registers = registers
         self._coordinator = coordinator
         self._clock = clock
         self._lost: dict[str, None] = {}
         self._more = asyncio.Event()
         self._limit = asyncio.Semaphore(AT_ONCE_MAX)
         self.recovered = 0
-        store.report_lost(self._add)
+        registers.report_lost(self._add)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the recoverer, for Prometheus."""

@@ -24,9 +24,9 @@ from impl.errors import AmberioError, ChecksumMismatch, InternalError
 from impl.model import PART_BYTES, PartRef
 from impl.node.coordinator.uploads import Uploads
 from impl.node.topology import Topology
-from impl.storage.interface import Maintenance
 from impl.storage.parts import PartStore
 from impl.storage.sqlite.pages import PAGE_BYTES
+from impl.storage.store import Store
 
 REMEMBER_S: Final = 10.0
 SLOT_CONCURRENCY: Final = 32
@@ -58,7 +58,7 @@ class Scrubber(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: Maintenance,
+        store: Store,
         parts: PartStore,
         uploads: Uploads,
         *,
@@ -87,7 +87,7 @@ class Scrubber(Collector):
 
     async def scrub(self) -> None:
         """Continue the current pass to its end. Raises InternalError if the disk fails."""
-        self._place = await self._store.recall(self.place_key)
+        self._place = await self._store.records.counter(self.place_key)
         remembered_s = self._clock.monotonic_s()
         for first in range(self._place, len(self._slots), SLOT_CONCURRENCY):
             names = await self._parts.names(self._slots[first : first + SLOT_CONCURRENCY])
@@ -96,9 +96,9 @@ class Scrubber(Collector):
                     await self._check_part(slot, digest)
                 self._place = place + 1
                 if self._clock.monotonic_s() - remembered_s >= REMEMBER_S:
-                    await self._store.remember(self.place_key, self._place)
+                    await self._store.records.set_counter(self.place_key, self._place)
                     remembered_s = self._clock.monotonic_s()
-        await self._store.remember(self.place_key, 0)
+        await self._store.records.set_counter(self.place_key, 0)
         self._place = 0
         self.total.passes += 1
 
@@ -131,7 +131,7 @@ class Scrubber(Collector):
 class RowScrubber(Collector):
     """Checks the rows of one node's registers, in endless passes."""
 
-    def __init__(self, store: Maintenance, clock: Clock, bytes_per_s: int) -> None:
+    def __init__(self, store: Store, clock: Clock, bytes_per_s: int) -> None:
         self._store = store
         self._clock = clock
         self._bytes_per_s = bytes_per_s
@@ -149,13 +149,13 @@ class RowScrubber(Collector):
         """Make one pass. Raises InternalError if the disk fails."""
         after: str | None = ""
         while after is not None:
-            checked = await self._store.check_page(after, ROWS_PAGE)
+            checked = await self._store.queries.check_page(after, ROWS_PAGE)
             self._rows += checked.rows
             self._corrupt += len(checked.corrupt)
             after = checked.next_after
             await self._clock.sleep(max(checked.size_bytes, checked.rows * ROW_BYTES_MIN) / self._bytes_per_s)
         first = 0
-        while read := await self._store.check_file(first, PAGE_CONCURRENCY):
+        while read := await self._store.queries.check_file(first, PAGE_CONCURRENCY):
             first += read
             await self._clock.sleep(read * PAGE_BYTES / self._bytes_per_s)
         self._passes += 1

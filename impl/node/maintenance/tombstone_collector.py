@@ -25,7 +25,7 @@ from impl.node.replica.replica import Replica
 from impl.node.topology import Topology
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tombstones import is_forgettable, may_collect, on_collect
-from impl.storage.interface import ReplicaState
+from impl.storage.store import Store
 
 COLLECT_CONCURRENCY: Final = 16
 PAGE: Final = 500
@@ -79,7 +79,7 @@ class TombstoneCollector:
     def __init__(
         self,
         topology: Topology,
-        store: ReplicaState,
+        store: Store,
         replica: Replica,
         peers: Peers,
         *,
@@ -124,7 +124,7 @@ class TombstoneCollector:
         self._seen_s = {}
         after = ""
         while True:
-            page = await self._store.tombstones(after, PAGE)
+            page = await self._store.queries.tombstones(after, PAGE)
             rows = ((row.path, row.register) for row in page.intact)
             due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
             for first in range(0, len(due), COLLECT_CONCURRENCY):
@@ -171,7 +171,7 @@ class TombstoneCollector:
         if not self.is_finalized() or self._node_id not in group.nodes:
             return False
         epoch = self._reply_epoch
-        if (await self._store.read(path)).accepted != accepted:
+        if (await self._store.registers.read(path)).accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
         replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
@@ -189,7 +189,7 @@ class TombstoneCollector:
         self._forgetting += 1
         self._quiet.clear()
         try:
-            return (await self._store.apply(path, slot, decide)).taken
+            return (await self._store.registers.apply(path, slot, decide)).taken
         finally:
             self._forgetting -= 1
             if not self._forgetting:

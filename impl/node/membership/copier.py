@@ -56,11 +56,11 @@ class Copier:
         def decide(register: Register) -> Step:
             if reply_epoch != self._coordinator.reply_epoch:  # a later epoch, or a node has lost its disk
                 return Step(register, False, None)
-            return on_copy(register, dict(self._store.floors((slot,))).get(slot, UNPROMISED), path, agreed)
+            return on_copy(register, dict(self._store.registers.floors((slot,))).get(slot, UNPROMISED), path, agreed)
 
         async with self._pinning.held(path, agreed.head):
-            committed = await self._store.apply(path, slot, decide)
+            committed = await self._store.registers.apply(path, slot, decide)
         if not committed.taken:
             return None
-        records.take_over(self._store, path, slot, agreed.states.values())
+        records.take_over(self._store.registers, path, slot, agreed.states.values())
         return committed.register

@@ -52,10 +52,10 @@ class Inventory:
                 return self._load.share()
             case calls.GetFloors(slots):
                 await self._fence(slots)
-                return self._store.floors(sorted(slots))
+                return self._store.registers.floors(sorted(slots))
             case calls.ListPaths(slots, after):
                 await self._fence(slots)
-                return await self._store.known_page(slots, after, PAGE)
+                return await self._store.queries.known_page(slots, after, PAGE)
             case calls.ReadRows(read, rows):
                 return await self._report(read, rows)
             case calls.ListParts(slots):
@@ -101,13 +101,13 @@ class Inventory:
         """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""
         await self._quiet()
         store = self._store
-        is_serving = all(store.health.values()) or all(map(store.is_serving, slots))
-        if not is_serving or not store.behind.isdisjoint(slots) or not self._common.marks.is_confirmed:
+        is_serving = all(store.disks.health.values()) or all(map(store.disks.is_serving, slots))
+        if not is_serving or not store.disks.behind.isdisjoint(slots) or not self._common.marks.is_confirmed:
             raise NotReady("a disk has failed, or has not caught up")
 
     async def _page(self, after: str) -> Copies:
-        checked = await self._store.check_page(after, PAGE)
-        if not all(self._store.health.values()):
+        checked = await self._store.queries.check_page(after, PAGE)
+        if not all(self._store.disks.health.values()):
             raise NotReady("a disk has failed, so the page would leave out objects")
         copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}
         return Copies(copies, checked.next_after, tuple(row.path for row in checked.corrupt))
@@ -117,7 +117,7 @@ class Inventory:
         for path in paths:
             with suppress(AmberioError):
                 try:
-                    copies[path] = self._copy(path, await self._store.read(path))
+                    copies[path] = self._copy(path, await self._store.registers.read(path))
                 except RegisterLost:
                     corrupt.append(path)
         return Copies(copies, corrupt=tuple(corrupt))

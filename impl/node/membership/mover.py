@@ -62,11 +62,11 @@ class Mover:
         # before a restart, this node may have voted in a later epoch than the one that it recorded
         await self._register.read()
         await self._common.record.keep()
-        await self._store.await_steps()
+        await self._store.registers.await_steps()
         foreign = frozenset(range(len(self._topology.groups))).difference(self._topology.slots)
         after = "" if foreign else None
         while after is not None and self._topology.epoch == epoch:
-            paths, after = await self._store.known_page(foreign, after, PAGE)
+            paths, after = await self._store.queries.known_page(foreign, after, PAGE)
             _, failures = await outcomes({path: self._drop(path, epoch) for path in paths})
             if failures:
                 raise NotReady(f"rows of slots that have moved away cannot be dropped: {failures[0]}")
@@ -76,7 +76,7 @@ class Mover:
 
     async def _drop(self, path: str, epoch: int) -> None:
         decide = partial(self._decide, path, epoch)
-        await self._store.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(UNPROMISED))
+        await self._store.registers.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(UNPROMISED))
 
     def _decide(self, path: str, epoch: int, register: Register) -> Step:
         return on_drop(register, path) if self._topology.epoch == epoch else Step(register, False, None)

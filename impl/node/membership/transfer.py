@@ -32,9 +32,9 @@ from impl.node.membership.copier import Copier
 from impl.node.membership.throttle import Throttle
 from impl.node.startup.wiring import Common
 from impl.protocol import events
+from impl.protocol.acceptor import raised_floor
 from impl.protocol.membership import receivers
 from impl.protocol.read_leases import GRANT_MS
-from impl.storage.floors import raised_floor
 
 PATH_CONCURRENCY: Final = 32
 """A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
@@ -117,7 +117,7 @@ class Transfer:
         floors: dict[int, Register] = {}
         for slot, floor in (each for response in responses.values() for each in response):
             floors[slot] = raised_floor(floors.get(slot, UNPROMISED), floor)
-        await self._common.store.raise_floors(floors)
+        await self._common.store.registers.raise_floors(floors)
         self._slots_of = {node: slots_of[node] for node in responses}
         self._fenced_s = self._common.clock.monotonic_s()
 

@@ -16,7 +16,7 @@ from impl.errors import AmberioError
 from impl.model import Ballot
 from impl.node.limits import Timing
 from impl.node.topology import Topology
-from impl.storage.interface import Lists
+from impl.storage.queries import Queries
 
 EVERY_S: Final = 1.0
 PAGE: Final = 1000
@@ -34,7 +34,7 @@ class DeletionAgreement:
     def __init__(
         self,
         topology: Topology,
-        store: Lists,
+        queries: Queries,
         peers: Peers,
         *,
         clock: Clock,
@@ -43,7 +43,7 @@ class DeletionAgreement:
         self._node_id = topology.node_id
         self._locate = topology.locate
         self._is_foreign = topology.is_foreign
-        self._store = store
+        self._queries = queries
         self._peers = peers
         self._clock = clock
         self._timing = timing
@@ -81,7 +81,7 @@ class DeletionAgreement:
         for node, deletions in by_node.items():
             self._peers.report_chosen(node, deletions)
         if own:
-            await self._store.agree_on_deletions(own)
+            await self._queries.agree_on_deletions(own)
 
     async def look(self) -> None:
         """Ask the other replicas about each deletion not known to be on a quorum. Raises DiskFull, InternalError.
@@ -90,7 +90,7 @@ class DeletionAgreement:
         """
         for is_for_all in (False, True):
             after = ""
-            while page := await self._store.fresh_deletions(after, PAGE):
+            while page := await self._queries.fresh_deletions(after, PAGE):
                 after = page[-1][0]
                 ours = [row for row in page if is_for_all or self._locate(row[0])[1].preferred == self._node_id]
                 agreed = await self._agreed(ours)

@@ -48,8 +48,8 @@ from impl.node.erasure.names import Names
 from impl.node.topology import Locate
 from impl.protocol.read_leases import LEASED
 from impl.protocol.striping import stripes_of
-from impl.storage.interface import Registers
 from impl.storage.parts import PartStore
+from impl.storage.registers import Registers
 
 LOOK_AGAIN_S: Final = 0.05
 LOOKS: Final = 8
@@ -71,13 +71,13 @@ class PartPinning:
 
     def __init__(
         self,
-        store: Registers,
+        registers: Registers,
         parts: PartStore,
         uploads: Uploads,
         locate: Locate,
         clock: Clock,
     ) -> None:
-        self._store = store
+        self._registers = registers
         self._parts = parts
         self._uploads = uploads
         self._locate = locate
@@ -157,7 +157,7 @@ class PartPinning:
     async def _own(self, path: str) -> Register:
         """This replica's register; an empty one if it is lost."""
         try:
-            return await self._store.read(path)
+            return await self._registers.read(path)
         except RegisterLost:
             return UNPROMISED
 

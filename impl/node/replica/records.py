@@ -13,10 +13,10 @@ from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.protocol.messages import Read, State
 from impl.protocol.tiering import on_confirm, on_quarantine
-from impl.storage.interface import Registers
+from impl.storage.registers import Registers
 
 
-def take_over(store: Registers, path: str, slot: int, states: Iterable[State]) -> None:
+def take_over(registers: Registers, path: str, slot: int, states: Iterable[State]) -> None:
     """Record what other replicas report with their states; a report is dropped if the disk does not accept it."""
     for state in states:
         if state.archived:
@@ -28,19 +28,19 @@ def take_over(store: Registers, path: str, slot: int, states: Iterable[State]) -
                 cause=state.event,
                 was_reported_finalized=state.is_finalized,
             )
-            store.apply_then(path, slot, decide, lambda _: None)
+            registers.apply_then(path, slot, decide, lambda _: None)
         if state.quarantined is not None and state.head is not None:
             refuse = partial(on_quarantine, generation=state.head.generation, why=state.quarantined)
-            store.apply_then(path, slot, refuse, lambda _: None)
+            registers.apply_then(path, slot, refuse, lambda _: None)
 
 
 class Records:
     """Asks other replicas for their records."""
 
-    def __init__(self, topology: Topology, store: Registers, peers: Peers, timing: Timing) -> None:
+    def __init__(self, topology: Topology, registers: Registers, peers: Peers, timing: Timing) -> None:
         self._locate = topology.locate
         self._reads = topology.read_ids("a")
-        self._store = store
+        self._registers = registers
         self._peers = peers
         self._timing = timing
 
@@ -48,4 +48,4 @@ class Records:
         """Copy a node's record of a path, if it answers."""
         response = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
         if isinstance(response, State):
-            take_over(self._store, path, self._locate(path)[0], (response,))
+            take_over(self._registers, path, self._locate(path)[0], (response,))

@@ -24,10 +24,10 @@ from impl.protocol.read_leases import LEASED
 from impl.protocol.tiering import on_confirm, on_quarantine
 from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
-from impl.storage.interface import Lists, ReplicaState
-from impl.storage.listing import without_body
-from impl.storage.packed import decode_ballots
+from impl.storage.listing import decode_ballots, without_body
+from impl.storage.queries import Queries
 from impl.storage.steps import Committed
+from impl.storage.store import Store
 from impl.trace import Tracer
 
 ACCEPTING_MAX: Final = 1024
@@ -40,7 +40,7 @@ Respond = Callable[[Reply], None]
 class Replica:
     """This node's acceptors."""
 
-    def __init__(self, store: ReplicaState, tracer: Tracer, pinning: PartPinning, total_slots: int) -> None:
+    def __init__(self, store: Store, tracer: Tracer, pinning: PartPinning, total_slots: int) -> None:
         self.before_reporting: Callable[[], Awaitable[None]] = _at_once
         self.grant: Callable[[str, str], bool] = lambda path, holder: False
         self.is_foreign: Callable[[str], bool] = lambda path: False
@@ -72,10 +72,10 @@ class Replica:
         slot = self._slot_of(request.path)
         if isinstance(request, Prepare):
             promise = partial(on_prepare, request=request)
-            self._store.apply_then(request.path, slot, promise, partial(_answer, respond, True))
+            self._store.registers.apply_then(request.path, slot, promise, partial(_answer, respond, True))
         else:
             accept = partial(on_accept, request=request)
-            self._store.apply_then(request.path, slot, accept, partial(_answer, respond, False))
+            self._store.registers.apply_then(request.path, slot, accept, partial(_answer, respond, False))
 
     async def _accept(self, request: Accept, respond: Respond) -> None:
         """Accept a head once its parts are here, and its read leases have ended."""
@@ -84,7 +84,7 @@ class Replica:
             if self.is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
             async with self._pinning.held(request.path, request.head, LOOKS):
-                committed = await self._store.apply(request.path, self._slot_of(request.path), decide)
+                committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
         except Exception as error:  # the coordinator must get an answer, whatever went wrong
             if not isinstance(error, AmberioError):
                 log.exception("a head could not be accepted", path=request.path)
@@ -100,20 +100,20 @@ class Replica:
 
     async def scan(self, scan: wire.Scan) -> Rows:
         """This node's registers in a range of paths, without bodies."""
-        return await respond_to_scan(self._store, self._tracer, scan)
+        return await respond_to_scan(self._store.queries, self._tracer, scan)
 
     async def at(self, paths: Sequence[str]) -> Rows:
         """This node's registers of these paths, without bodies; only the ballots of tombstones."""
-        refuse_if_behind(self._store)
-        return await self._store.at(paths)
+        refuse_if_behind(self._store.queries)
+        return await self._store.queries.at(paths)
 
     def digests(self) -> Mapping[int, int]:
         """A digest for each slot in which this replica has accepted something."""
-        return self._store.digests.all()
+        return self._store.registers.digests.all()
 
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
         """What this replica has accepted in these slots: its next `limit` registers after a path."""
-        return await self._store.accepted_page(slots, after, limit)
+        return await self._store.queries.accepted_page(slots, after, limit)
 
     def archived(self, archived: Archived) -> None:
         """Record what another replica reports about the archive, if the disk accepts it."""
@@ -127,33 +127,33 @@ class Replica:
             cause=archived.event,
             was_reported_finalized=archived.is_finalized,
         )
-        self._store.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
+        self._store.registers.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
 
     def refused(self, refused: Refused) -> None:
         """The archive refuses a head: stop waiting for it to be shipped, as the reporting replica did."""
         if self._is_behind(refused.path):
             return
         decide = partial(on_quarantine, generation=refused.generation, why=refused.why)
-        self._store.apply_then(refused.path, self._slot_of(refused.path), decide, lambda _: None)
+        self._store.registers.apply_then(refused.path, self._slot_of(refused.path), decide, lambda _: None)
 
     async def chosen(self, deletions: Sequence[tuple[str, Ballot]]) -> None:
         """Mark deletions that a write quorum has accepted, so that lists can skip them; dropped if the disk fails."""
         try:
-            await self._store.agree_on_deletions(deletions)
+            await self._store.queries.agree_on_deletions(deletions)
         except AmberioError as error:
             log.debug("chosen deletions are not marked", reason=str(error))  # the next pass finds them again
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
         """The paths among these deletions that this replica has not accepted at the given ballots."""
-        refuse_if_behind(self._store)
-        return await self._store.lacking(deletions)
+        refuse_if_behind(self._store.queries)
+        return await self._store.queries.lacking(deletions)
 
     async def known(self, request: wire.Known) -> wire.KnownPage:
         """A page of the paths that this node knows in some slots, for a node that lost its disk (spec: Notify).
 
         Raises NotReady if this node is behind in one of them itself.
         """
-        if not self._store.behind.isdisjoint(request.slots):
+        if not self._store.disks.behind.isdisjoint(request.slots):
             raise NotReady("this node lost its disk, too, and has not caught up")
         event = ""
         if request.after is None:
@@ -162,13 +162,13 @@ class Replica:
             event = self._tracer.emit(
                 events.Notify(cause=cause, read=request.read, slots=request.lost, total_slots=self._total_slots)
             )
-        paths, next_after = await self._store.known_page(request.slots, request.after, request.limit)
-        return wire.KnownPage(event, paths, next_after, self._store.floors(request.slots))
+        paths, next_after = await self._store.queries.known_page(request.slots, request.after, request.limit)
+        return wire.KnownPage(event, paths, next_after, self._store.registers.floors(request.slots))
 
     def _is_behind(self, path: str) -> bool:
         if self.is_foreign(path):
             return True
-        behind = self._store.behind
+        behind = self._store.disks.behind
         return bool(behind) and self._slot_of(path) in behind
 
     def failure(self, error: AmberioError) -> Failure:
@@ -176,18 +176,18 @@ class Replica:
         return failure(error)
 
     def _read(self, request: Read, respond: Respond) -> None:
-        register = self._store.cached(request.path)
+        register = self._store.registers.cached(request.path)
         if register is not None:
             # a step whose caller was cancelled may still be on its way to the disk
             if (
                 request.holder
-                and not self._store.is_changing(request.path)
+                and not self._store.registers.is_changing(request.path)
                 and self.grant(request.path, request.holder)
             ):
                 respond = partial(_with_grant, respond)
             self._report(request, respond, register)
             return
-        self._store.read_then(request.path, partial(self._report, request, respond))
+        self._store.registers.read_then(request.path, partial(self._report, request, respond))
 
     def _report(self, request: Read, respond: Respond, register: Register | AmberioError) -> None:
         if isinstance(register, AmberioError):
@@ -203,19 +203,19 @@ class Replica:
         respond(_state(register, head, event))
 
 
-def refuse_if_behind(store: Lists) -> None:
+def refuse_if_behind(queries: Queries) -> None:
     """Raises NotReady on a node that has lost registers, as its lists would be incomplete."""
-    if store.behind:
-        raise NotReady(f"this node lost its disk, and has {len(store.behind)} slots to catch up")
+    if queries.behind:
+        raise NotReady(f"this node lost its disk, and has {len(queries.behind)} slots to catch up")
 
 
-async def respond_to_scan(store: Lists, tracer: Tracer, scan: wire.Scan) -> Rows:
+async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> Rows:
     """This node's part of a list, for itself or another node; raises NotReady (spec/tla/Lists.tla, Show)."""
-    refuse_if_behind(store)
+    refuse_if_behind(queries)
     if scan.may_pack:
-        rows = await store.scan_objects(scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads)
+        rows = await queries.scan_objects(scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads)
     else:
-        rows = await store.scan(
+        rows = await queries.scan(
             scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads
         )
     if tracer.enabled and rows.as_of:

@@ -1,9 +1,9 @@
 """Decides a starting node's disk generation: is its disk new, or was an earlier one lost?
 
 *A disk with data* may be an old copy, restored from a backup, that lacks recent promises and accepted heads. So a
-starting node asks all others how far its disks had come (impl/storage/marks.py). An old copy is set aside, which leaves
-an empty disk. The node waits only briefly for nodes that do not answer: most starts are normal, and some node may be
-down. So an old copy goes undetected while all nodes that know better are unreachable.
+starting node asks all others how far its disks had come (impl/storage/watermarks.py). An old copy is set aside, which
+leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are normal, and some node
+may be down. So an old copy goes undetected while all nodes that know better are unreachable.
 
 *An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all others
 which of its lives they know. They know every life in which it may have voted, as a link records the life before it
@@ -40,8 +40,8 @@ from impl.node.startup.settings_record import Presenting, SettingsRecord
 from impl.node.topology import Topology, topology_of
 from impl.protocol.membership import Membership
 from impl.protocol.rejoining import may_count, may_decide
-from impl.storage.disk_generations import FIRST
-from impl.storage.interface import DiskGenerationRecord
+from impl.storage.records import FIRST
+from impl.storage.store import Store
 
 RESPONSE_S: Final = 1.0
 AGAIN_S: Final = 0.1
@@ -53,28 +53,28 @@ CLOSE_REASON: Final = "this node has asked what it must know to start, and conne
 log = structlog.get_logger(__name__)
 
 
-def begin_first_disk_generation(store: DiskGenerationRecord, node_id: str) -> None:
+def begin_first_disk_generation(store: Store, node_id: str) -> None:
     """Begin the first life: the operator says that the disks are new. Raises ConfigError if one was used, DiskFull."""
-    if store.disk_generation:
+    if store.records.disk_generation:
         raise ConfigError(
             f"a disk of {node_id} is empty, but another one is not, so it is none that is new; start without --init"
         )
-    store.initialise(FIRST, ())
+    store.records.initialise(FIRST, ())
 
 
-def begin_disk_generation(store: DiskGenerationRecord, topology: Topology, reported: Collection[int]) -> None:
+def begin_disk_generation(store: Store, topology: Topology, reported: Collection[int]) -> None:
     """Begin the life after the highest that this node or any other knows of. Raises DiskFull."""
-    disk_generation = 1 + max((store.disk_generation, *reported))
+    disk_generation = 1 + max((store.records.disk_generation, *reported))
     lost: list[int] = []
     if disk_generation > FIRST:
         # also slots that it does not hold: it may have gained them in an epoch that it has yet to learn of
-        lost = [slot for slot in range(len(topology.groups)) if store.is_lost(slot)]
+        lost = [slot for slot in range(len(topology.groups)) if store.records.is_lost(slot)]
         log.warning(
             "a disk was lost: what it held is to be caught up",
             disk_generation=disk_generation,
             slots=len({*lost} & {*topology.slots}),
         )
-    store.initialise(disk_generation, lost)
+    store.records.initialise(disk_generation, lost)
 
 
 class Uninitialised:
@@ -85,7 +85,7 @@ class Uninitialised:
         identity: NodeIdentity,
         membership: Membership,
         settings: Settings,
-        store: DiskGenerationRecord,
+        store: Store,
         agreed: SettingsRecord,
         *,
         clock: Clock,
@@ -96,12 +96,12 @@ class Uninitialised:
         self._settings = settings
         self.topology = topology = topology_of(identity, self.epochs)
         node_id, dialled_at = identity.node_id, self._addresses()
-        marks = Marks(node_id, dialled_at, store, clock)
+        marks = Marks(node_id, dialled_at, store.watermarks, clock)
         self.liveness = liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,
             Secret(settings.auth.cluster_secret),
-            DiskGenerations(store, is_asking=True),
+            DiskGenerations(store.records, is_asking=True),
             liveness,
             clock=clock,
             random=random,
@@ -140,13 +140,13 @@ class Uninitialised:
         heard = self._answers if self.has_agreed_settings else self._agreeing
         silent = [node for node in self._others if node not in heard]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
-        if self._store.is_initialised and not self.has_agreed_settings:
+        if self._store.records.is_initialised and not self.has_agreed_settings:
             changed = ", ".join(self._agreed.changed) or "the agreed settings"
             return (
                 f"{self._node_id} waits for {', '.join(silent)} to start with the same values of {changed}; "
                 f"the log has any that differ, and docs/tutorial/cluster.md says how to change them ({faults})"
             )
-        if self._store.is_initialised:
+        if self._store.records.is_initialised:
             return (
                 f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
                 f"{', '.join(silent)}"
@@ -190,15 +190,17 @@ class Uninitialised:
     @property
     def old_copies(self) -> Collection[int]:
         """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
-        if any(response.disk_generation > self._store.disk_generation for response in self._answers.values()):
-            return tuple(self._store.marks)
-        found = (old_copies(self._node_id, self._store, response.marks) for response in self._answers.values())
+        if any(response.disk_generation > self._store.records.disk_generation for response in self._answers.values()):
+            return tuple(self._store.watermarks.own)
+        found = (
+            old_copies(self._node_id, self._store.watermarks, response.marks) for response in self._answers.values()
+        )
         return frozenset[int]().union(*found)
 
     @property
     def not_restored(self) -> Sequence[str]:
         """The nodes that were not restored along with this one, though the operator said that all were."""
-        disk_generation = self._store.disk_generation if self._store.is_restored else 0
+        disk_generation = self._store.records.disk_generation if self._store.records.is_restored else 0
         return sorted(
             node for node, response in self._answers.items() if 0 < response.disk_generation < disk_generation
         )

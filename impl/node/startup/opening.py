@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -17,20 +17,16 @@ from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
 from impl.environment import Disk
 from impl.errors import ConfigError, Damaged
-from impl.model import slot_of
 from impl.node.coordinator.rounds import Rounds
 from impl.node.environment import NodeEnvironment
 from impl.node.membership.record import Record
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.settings_record import SettingsRecord
-from impl.protocol.membership import Membership
 from impl.storage import engines
-from impl.storage.disks import join
-from impl.storage.interface import Store
-from impl.storage.membership import Configured
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.memory import Budget, MemoryDisk
 from impl.storage.reserve import Reserve, Room
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
 AT_ONCE_S: Final = 0.1
@@ -80,6 +76,11 @@ class _Start:
     def budget(self) -> Budget:
         return Budget(self.settings.storage.memory_bytes_max)
 
+    @cached_property
+    def reserves(self) -> dict[Path, Reserve]:
+        space_at = self.environment.space_at if self.is_durable else lambda _: self.budget
+        return {place.path: Reserve(place.path, space_at) for place in self.me.disks}
+
     @property
     def disks(self) -> dict[Path, Disk]:
         return {place.path: self.environment.disk_at(place.path) for place in self.me.disks}
@@ -109,58 +110,28 @@ async def open_node(
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
-        reserves = _use_reserves(start)
-        undo.callback(_keep_reserves, reserves)
-        disks = await _open_current_disks(start, undo)
+        for reserve in start.reserves.values():
+            reserve.use()
+            undo.callback(reserve.keep)
+        store = await _open_current_disks(start, undo)
         if reason := settings.log.why_not_shared(len(start.record.epochs.current.present)):
             raise ConfigError(reason)
         start.agreed.confirm()
-        store, directories = disks.store, disks.directories
         tracer = _open_trace(start, store)
         undo.callback(tracer.abandon)
-        for each, reserve in zip(disks.each, reserves, strict=True):
-            each.reserve = reserve
         store.start(asyncio.get_running_loop(), tracer)
-        rounds = Rounds(node_id, store)
+        rounds = Rounds(node_id, store.records)
         await rounds.open()
         undo.pop_all()
-    room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
+    room = Room({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
     await room.look()
-    start.record.epochs.follow(partial(_note_copies, disks.each))
     bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
         log.warning(
-            "this node keeps its data in memory only, and loses it when it stops", disk_generation=store.disk_generation
+            "this node keeps its data in memory only, and loses it when it stops",
+            disk_generation=store.records.disk_generation,
         )
-    return Opened(store, directories, bodies, tracer, rounds, room, locks, start.record)
-
-
-def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> None:
-    for store in stores:
-        store.is_only_copy = membership.placement.factor == 1
-
-
-def _use_reserves(start: _Start) -> list[Reserve]:
-    """Free the reserved space on the node's disks for the start."""
-    space_at = start.environment.space_at if start.is_durable else lambda _: start.budget
-    reserves = [Reserve(place.path, space_at) for place in start.me.disks]
-    for reserve in reserves:
-        reserve.use()
-    return reserves
-
-
-def _keep_reserves(reserves: Sequence[Reserve]) -> None:
-    for reserve in reserves:
-        reserve.keep()
-
-
-@dataclass(frozen=True)
-class _OpenedDisks:
-    """The registers on a node's disks, slot -> the directory of its disk, and the store of each configured disk."""
-
-    store: Store
-    directories: Sequence[Path]
-    each: Sequence[RegisterStore]
+    return Opened(store, store.disks.directories, bodies, tracer, rounds, room, locks, start.record)
 
 
 def _lock(start: _Start) -> ExitStack:
@@ -171,48 +142,48 @@ def _lock(start: _Start) -> ExitStack:
         return locks.pop_all()
 
 
-def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _OpenedDisks:
+def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> Store:
     """Open the databases of this node; `undo` closes them.
 
     With `may_lose`, a database that is damaged beyond repair is set aside, provided that other nodes have replicas.
     """
-    settings, cluster, me = start.settings, start.cluster, start.me
-    stores = []
-    is_only_copy = start.record.epochs.current.placement.factor == 1
-    for place in me.disks:
+    settings = start.settings
+    options = StoreOptions(
+        start.node_id,
+        settings.limits.cache_bytes,
+        start.cluster.wanted.total_slots,
+        is_tiered=lambda path: settings.archive.mode_of(path) != "none",
+        is_only_copy=lambda: start.record.epochs.current.placement.factor == 1,
+    )
 
-        def open_store(directory: Path = place.path) -> RegisterStore:
-            opening = engines.Opening(start.environment.disk_at(directory), start.budget, start.may_migrate)
-            return RegisterStore(
-                engines.open_engine(settings.storage.engine, directory, opening),
-                settings.limits.cache_bytes // len(me.disks),
-                is_tiered=lambda path: settings.archive.mode_of(path) != "none",
-                slot_of=lambda path: slot_of(path, cluster.wanted.total_slots),
-            )
+    def open_disk(directory: Path, weight: float) -> DataDisk:
+        opening = engines.Opening(start.environment.disk_at(directory), start.budget, start.may_migrate)
+        engine = engines.open_engine(settings.storage.engine, directory, opening)
+        return DataDisk(engine, options, weight, start.reserves[directory])
 
+    disks = []
+    for place in start.me.disks:
         try:
-            store = open_store()
+            disk = open_disk(place.path, place.weight)
         except Damaged as error:
-            if not may_lose or is_only_copy:
+            if not may_lose or options.is_only_copy():
                 raise
             log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
             _move_aside(start, place.path, "damaged")
-            store = open_store()
-        store.is_only_copy = is_only_copy
-        undo.callback(store.abandon)
-        stores.append(store)
-    configured = [Configured(place.path, place.weight) for place in me.disks]
-    return _OpenedDisks(*join(me.node_id, configured, stores, cluster.wanted.total_slots), stores)
+            disk = open_disk(place.path, place.weight)
+        undo.callback(disk.abandon)
+        disks.append(disk)
+    return Store(disks, options)
 
 
-async def _open_current_disks(start: _Start, undo: ExitStack) -> _OpenedDisks:
+async def _open_current_disks(start: _Start, undo: ExitStack) -> Store:
     """Open the databases of this node without old copies, and begin a new life if a disk is empty."""
     while True:  # each old copy leaves an empty disk, so this ends
-        disks = _open_disks(start, undo, may_lose=True)
-        old = await (_old_copies(start, disks.store) if disks.store.is_initialised else _be_born(start, disks))
+        store = _open_disks(start, undo, may_lose=True)
+        old = await (_old_copies(start, store) if store.records.is_initialised else _be_born(start, store))
         if not old:
-            return disks
-        _quarantined(start, disks, old)
+            return store
+        _quarantined(start, store, old)
 
 
 async def _old_copies(start: _Start, store: Store) -> Collection[int]:
@@ -239,18 +210,17 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         await uninitialised.close()
 
 
-def _quarantined(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None:
+def _quarantined(start: _Start, store: Store, old: Collection[int]) -> None:
     """Set aside the databases of these disks, so that the node treats the disks as empty.
 
     They are kept in case somebody needs them. Parts stay where they are: their names are their digests, so they are
     still valid, and need not be copied from other nodes again. Raises ConfigError.
     """
-    for store, place in zip(disks.each, start.me.disks, strict=True):
-        store.abandon()
-        if store.disk not in old:
-            continue
-        log.warning("a disk is an old copy, put back", disk=str(place.path))
-        _move_aside(start, place.path, f"old-copy-{store.mark}")
+    store.abandon()
+    for disk in store.disks.all:
+        if disk.number in old:
+            log.warning("a disk is an old copy, put back", disk=str(disk.directory))
+            _move_aside(start, disk.directory, f"old-copy-{store.watermarks.own[disk.number]}")
 
 
 def _move_aside(start: _Start, directory: Path, why: str) -> None:
@@ -258,19 +228,21 @@ def _move_aside(start: _Start, directory: Path, why: str) -> None:
     log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
 
 
-async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
+async def _be_born(start: _Start, store: Store) -> Collection[int]:
     """Begin a life on a node with an empty disk, unless other disks are old copies; returns those."""
     if start.environment.is_new:
-        begin_first_disk_generation(disks.store, start.node_id)
+        begin_first_disk_generation(store, start.node_id)
         return ()
-    uninitialised = _uninitialised(start, disks.store)
+    uninitialised = _uninitialised(start, store)
     async with start.receive(uninitialised):
         try:
             uninitialised.open()
             disk_generations = await uninitialised.reported_disk_generations()
-            old = {each.disk for each in disks.each if each.is_initialised}.intersection(uninitialised.old_copies)
+            old = {disk.number for disk in store.disks.all if disk.disk_generation}.intersection(
+                uninitialised.old_copies
+            )
             if not old:
-                begin_disk_generation(disks.store, uninitialised.topology, disk_generations)
+                begin_disk_generation(store, uninitialised.topology, disk_generations)
             return old
         finally:
             await uninitialised.close()
@@ -308,8 +280,8 @@ def initialise(
         )
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
-        store = _open_disks(start, undo).store
-        if not store.is_initialised:
+        store = _open_disks(start, undo)
+        if not store.records.is_initialised:
             begin_first_disk_generation(store, node_id)
 
 
@@ -320,10 +292,10 @@ def accept_copies(
     start = _Start(settings, cluster, node_id, environment, may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
-        store = _open_disks(start, undo).store
-        if not store.is_initialised:
+        store = _open_disks(start, undo)
+        if not store.records.is_initialised:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
-        store.be_restored(store.disk_generation + 1)
+        store.records.record_restore(store.records.disk_generation + 1)
 
 
 def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment) -> None:
@@ -337,17 +309,25 @@ def _open_trace(start: _Start, store: Store) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
     settings, node_id, environment = start.settings, start.node_id, start.environment
     if not settings.trace.enabled:
-        store.begin()
+        store.records.begin()
         return NoTrace()
     directory = settings.trace.directory
     assert directory is not None  # the configuration refuses tracing without one
     _make(directory)
-    added = sum(complete(directory, node_id, store.counted, durable, disk) for disk, durable in store.events_left())
+    added = sum(
+        complete(directory, node_id, store.records.last_incarnation, durable, disk)
+        for disk, durable in store.records.events_left()
+    )
     if added:
         log.info("completed the trace of the last incarnation", events=added)
-    store.begin()
+    store.records.begin()
     tracer = FileTrace(
-        directory, node_id, store.incarnation, environment.clock.now_ms, store.prune_events, environment.disk
+        directory,
+        node_id,
+        store.records.incarnation,
+        environment.clock.now_ms,
+        store.disks.prune_events,
+        environment.disk,
     )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
     return tracer

@@ -27,9 +27,9 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.protocol import events
+from impl.protocol.acceptor import raised_floor
 from impl.protocol.rejoining import enough_others, is_sole_receiver
-from impl.storage.floors import raised_floor
-from impl.storage.interface import DiskGenerationRecord
+from impl.storage.store import Store
 from impl.trace import Tracer
 
 EVERY_S: Final = 0.5
@@ -51,7 +51,7 @@ class Rejoiner(Collector):
     def __init__(
         self,
         topology: Topology,
-        store: DiskGenerationRecord,
+        store: Store,
         coordinator: Coordinator,
         peers: Peers,
         tracer: Tracer,
@@ -68,7 +68,7 @@ class Rejoiner(Collector):
         self._coordinator = coordinator
         self._tracer = tracer
         self._timing = timing
-        self._slots = _lost(topology, store.behind)
+        self._slots = _lost(topology, store.disks.behind)
         self._informed: dict[str, str] = {}
         self._limit = asyncio.Semaphore(REJOIN_CONCURRENCY)
         self.rejoined = 0
@@ -80,13 +80,13 @@ class Rejoiner(Collector):
         if not self._topology.is_serving:
             return f"{self._node_id} is not a member of the cluster; use another node, or run `amberio members add`"
         missing = [node for node in self._others if node not in self._informed]
-        if not self._store.behind or not missing:
+        if not self._store.disks.behind or not missing:
             return None
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
 
     def slots_behind(self) -> int:
         """How many of this node's slots it has lost, and not recovered yet."""
-        return len(self._store.behind.intersection(self._topology.slots))
+        return len(self._store.disks.behind.intersection(self._topology.slots))
 
     def collect(self) -> Iterator[Metric]:
         """The progress of the recovery, for Prometheus."""
@@ -95,7 +95,7 @@ class Rejoiner(Collector):
 
     async def look(self) -> None:
         """Catch up, if this node is behind; raises NotReady while nodes that it needs are down."""
-        if not self._store.behind:
+        if not self._store.disks.behind:
             return
         lose = await self.trace_loss()
         await self._inform_others(lose)
@@ -109,7 +109,7 @@ class Rejoiner(Collector):
                 total_slots=len(self._groups),
             )
         )
-        if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.behind):
+        if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.disks.behind):
             await self._coordinator.check_unfinished()
         pages = await self._gather(read, gather)
         await self.fetch_uploaded()
@@ -124,25 +124,27 @@ class Rejoiner(Collector):
         This must be the first event of the life, also on a node that is no replica: it lost the ballot rounds it had
         used.
         """
-        store, disk_generation = self._store, self._store.disk_generation
+        store, disk_generation = self._store, self._store.records.disk_generation
         if disk_generation == FIRST_DISK_GENERATION:
             return ""
-        if await store.recall(LOSE_DISK_GENERATION) < disk_generation:
+        if await store.records.counter(LOSE_DISK_GENERATION) < disk_generation:
             event = self._tracer.emit(events.Lose(slots=self._slots, total_slots=len(self._groups)))
             self._tracer.flush()
             if event:
-                await store.remember(LOSE_INCARNATION, store.incarnation)
-                await store.remember(LOSE_SEQ, int(event.rpartition(".")[2]))
-            await store.remember(LOSE_DISK_GENERATION, disk_generation)
+                await store.records.set_counter(LOSE_INCARNATION, store.records.incarnation)
+                await store.records.set_counter(LOSE_SEQ, int(event.rpartition(".")[2]))
+            await store.records.set_counter(LOSE_DISK_GENERATION, disk_generation)
         if not self._tracer.enabled:
             return ""
-        return f"{self._node_id}.{await store.recall(LOSE_INCARNATION)}.{await store.recall(LOSE_SEQ)}"
+        return (
+            f"{self._node_id}.{await store.records.counter(LOSE_INCARNATION)}.{await store.records.counter(LOSE_SEQ)}"
+        )
 
     async def _inform_others(self, lose: str) -> None:
         """Make all others discard this node's earlier replies; raises NotReady while one does not answer."""
         missing = [node for node in self._others if node not in self._informed]
         calls = (
-            self._peers.meet(node, self._store.disk_generation, lose, self._slots, self._timing.step_s)
+            self._peers.meet(node, self._store.records.disk_generation, lose, self._slots, self._timing.step_s)
             for node in missing
         )
         for node, response in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
@@ -159,7 +161,7 @@ class Rejoiner(Collector):
         pages: dict[str, wire.KnownPage] = {}
 
         async def ask(node: str) -> None:
-            held = self._store.behind.intersection(self._topology.slots)
+            held = self._store.disks.behind.intersection(self._topology.slots)
             slots = tuple(slot for slot in sorted(held) if node in self._groups[slot].nodes)
             if slots:
                 pages[node] = await self._take_over(node, slots, read, gather)
@@ -192,7 +194,7 @@ class Rejoiner(Collector):
     async def _back(self, read: str, pages: dict[str, wire.KnownPage]) -> None:
         """Vote again, with the others' floors (promises of forgotten paths); raises NotReady if too few answered."""
         floors: dict[int, Register] = {}
-        for slot in self._store.behind:
+        for slot in self._store.disks.behind:
             group = self._groups[slot]
             counted = [pages[node] for node in group.nodes if node in pages]
             others = group.source if is_sole_receiver(group, self._node_id) else group
@@ -210,7 +212,7 @@ class Rejoiner(Collector):
             slots=self._slots,
             total_slots=len(self._groups),
         )
-        await self._store.caught_up(floors, back)
+        await self._store.registers.caught_up(floors, back)
         log.info("caught up after a lost disk", slots=len(floors), paths=self.rejoined)
 
 

@@ -58,7 +58,7 @@ class NodeRuntime(Job):
         self.in_use = in_use
         self.collectors: tuple[Collector, ...] = tuple(collectors)
         self.tasks = background
-        self.failed = common.store.failed
+        self.failed = common.store.disks.failed
         self._tracer = common.tracer
         self._store = common.store
         self._parts = common.parts

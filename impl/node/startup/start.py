@@ -55,7 +55,7 @@ from impl.node.startup.wiring import Common, Serving, build, gather
 from impl.node.status import Status
 from impl.node.topology import topology_of
 from impl.protocol import events
-from impl.storage.disk_generations import FIRST
+from impl.storage.records import FIRST
 from impl.storage.reserve import Room
 
 MARKS_EVERY_S: Final = 1.0
@@ -83,7 +83,7 @@ async def start_node(
     Raises ConfigError if its disk cannot be used, DiskFull.
     """
     opened = await open_node(settings, cluster, node_id, environment, receive, may_migrate)
-    identity = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id, agreed_values(settings))
+    identity = NodeIdentity(node_id, opened.store.records.incarnation, cluster.cluster_id, agreed_values(settings))
     epochs = opened.record.epochs
     common = gather(settings, topology_of(identity, epochs), opened, environment)
     serving = build(common, opened.rounds)
@@ -94,7 +94,7 @@ async def start_node(
     maintenance = _maintenance(common, serving, tiering, opened.room)
     server = _peer_server(common, serving, maintenance)
     striping = server.shards = Striping(common, serving, lambda: maintenance.gc.grace_s, maintenance.until_collection)
-    recoverer = Recoverer(common.store, serving.coordinator, common.clock)
+    recoverer = Recoverer(common.store.registers, serving.coordinator, common.clock)
     recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, waits_first=True)
     rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), waits_first=False)
     marking = _marking(common, serving, server)
@@ -111,7 +111,7 @@ async def start_node(
         serving.pinning.source = tiering.source
         tiering.start()
     recovering.start()
-    if common.store.behind:
+    if common.store.disks.behind:
         rejoining.start()
     if settings.healing.enabled:
         for task in maintenance.tasks:
@@ -155,7 +155,14 @@ async def _node(common: Common, serving: Serving, tiering: Tiering | None, statu
 def _status(common: Common, room: Room, quorums: Quorums, epochs: Epochs, rejoiner: Rejoiner) -> Status:
     behind = rejoiner.slots_behind
     return Status(
-        common.settings, common.store, room, common.liveness, common.peers, quorums, epochs=epochs, slots_behind=behind
+        common.settings,
+        common.store.disks,
+        room,
+        common.liveness,
+        common.peers,
+        quorums,
+        epochs=epochs,
+        slots_behind=behind,
     )
 
 
@@ -170,10 +177,12 @@ def _peer_server(common: Common, serving: Serving, maintenance: "_Maintenance") 
 def _marking(common: Common, serving: Serving, server: PeerServer) -> BackgroundTask:
     """Wire up the marks that give away an old copy of a disk; returns the task that records those of other nodes."""
     common.marks.on_risen = server.report_marks
-    common.store.raise_marks(common.marks)
-    common.marks.on_old_copies = partial(common.store.leave, reason=OLD_COPY)
+    common.store.watermarks.follow(common.marks)
+    common.marks.on_old_copies = partial(common.store.disks.fail, reason=OLD_COPY)
     # not on a replaced disk, nor on an old copy of one
-    serving.coordinator.knows_its_claims = lambda: common.store.disk_generation == FIRST and common.marks.is_confirmed
+    serving.coordinator.knows_its_claims = lambda: (
+        common.store.records.disk_generation == FIRST and common.marks.is_confirmed
+    )
     return BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), waits_first=True)
 
 
@@ -203,17 +212,17 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     """The archive, and everything that works with it."""
     topology, wanted, store, parts = common.topology, common.settings.archive, common.store, common.parts
     reader, liveness, clock = serving.reader, common.liveness, common.clock
-    was_there = bool(await store.recall(key_of(wanted)))
-    if not was_there and (store.behind or not topology.is_serving):  # only a founding node begins an archive
-        await store.remember(key_of(wanted), 1)
+    was_there = bool(await store.records.counter(key_of(wanted)))
+    if not was_there and (store.disks.behind or not topology.is_serving):  # only a founding node begins an archive
+        await store.records.set_counter(key_of(wanted), 1)
         was_there = True
     tier = Tier(await common.environment.open_archive(wanted, was_there), wanted)
-    reach = Reach(tier, store, was_there)
-    fetcher = Fetcher(tier, store, parts, reach)
+    reach = Reach(tier, store.records, was_there)
+    fetcher = Fetcher(tier, store.queries, parts, reach)
     shipper = Shipper(
         topology,
         tier,
-        store,
+        store.registers,
         reader,
         serving.uploads,
         fetcher,
@@ -222,7 +231,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
         clock=clock,
     )
     refusals = Refusals(topology, tier, store, shipper, common.peers, liveness=liveness, clock=clock)
-    records = Records(topology, store, common.peers, common.timing)
+    records = Records(topology, store.registers, common.peers, common.timing)
     write_back = WriteBackScheduler(
         topology, wanted, store, shipper, refusals, records, reach=reach, liveness=liveness, clock=clock
     )
@@ -257,7 +266,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     if wanted.evict_above_bytes:
         tasks.append(BackgroundTask("evicting", evictor.look_if_stored, every(clock, EVICT_EVERY_S), waits_first=True))
     exchange = Exchange(shipper, write_back, refusals, reach, fetcher, evictor, importer, tasks)
-    return Tiering(tier, exchange, store, parts, topology.locate)
+    return Tiering(tier, exchange, store.queries, parts, topology.locate)
 
 
 @dataclass(frozen=True)
@@ -279,7 +288,7 @@ def _maintenance(common: Common, serving: Serving, tiering: Tiering | None, room
     topology, healing, clock, timing = common.topology, common.settings.healing, common.clock, common.timing
     healer = Healer(topology, common.store, serving.pinning, serving.coordinator, common.peers, timing=timing)
     collector = _tombstone_collector(common, serving, tiering)
-    agreement = DeletionAgreement(topology, common.store, common.peers, clock=clock, timing=timing)
+    agreement = DeletionAgreement(topology, common.store.queries, common.peers, clock=clock, timing=timing)
     serving.coordinator.on_deleted = agreement.chosen
     repair = ReadRepair(topology, healer, common.peers, clock=clock, timing=timing, is_enabled=healing.enabled)
     gc = GarbageCollector(
@@ -384,7 +393,8 @@ def _collectors(
     """All Prometheus collectors of this node."""
     return (
         serving.coordinator.metrics,
-        common.store.metrics,
+        common.store.registers,
+        common.store.disks,
         common.parts,
         LinkMetrics(common.endpoint.counters),
         common.liveness.clocks,

@@ -37,7 +37,7 @@ async def fetch_uploaded(common: Common, serving: Serving, calls: Calls) -> None
 async def _only_elsewhere(common: Common, calls: Calls) -> set[Part]:
     """The parts of the lost slots that another replica has, and this one lacks."""
     topology = common.topology
-    lost = sorted(common.store.behind.intersection(topology.slots))
+    lost = sorted(common.store.disks.behind.intersection(topology.slots))
     missing: set[Part] = set()
     for node in tuple(topology.others):
         shared = [slot for slot in lost if node in topology.groups[slot].nodes]

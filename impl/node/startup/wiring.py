@@ -29,10 +29,9 @@ from impl.node.replica.replica import Replica
 from impl.node.startup.opening import Opened
 from impl.node.topology import Topology
 from impl.protocol.rejoining import may_count
-from impl.storage.interface import Store
 from impl.storage.layout import MultiDiskLayout
-from impl.storage.parts import PartStore
-from impl.storage.shards import ShardStore
+from impl.storage.parts import PartStore, ShardStore
+from impl.storage.store import Store
 from impl.trace import Tracer
 
 
@@ -65,18 +64,20 @@ class Common:
 def gather(settings: Settings, topology: Topology, opened: Opened, environment: NodeEnvironment) -> Common:
     node_id = topology.node_id
     dialled_at = addresses(settings, opened.record.epochs.current, topology.others)
-    marks = Marks(node_id, dialled_at, opened.store, environment.clock, partial(may_count, topology.groups, node_id))
+    marks = Marks(
+        node_id, dialled_at, opened.store.watermarks, environment.clock, partial(may_count, topology.groups, node_id)
+    )
     endpoint = Endpoint(
         topology.identity,
         Secret(settings.auth.cluster_secret),
-        DiskGenerations(opened.store),
+        DiskGenerations(opened.store.records),
         Liveness(Hello(node_id, topology.identity.incarnation), dialled_at, environment.clock, marks),
         clock=environment.clock,
         random=environment.random,
         network=environment.network,
         before_bytes=opened.tracer.flush,
     )
-    endpoint.liveness.has_failed_disk = lambda: not all(opened.store.health.values())
+    endpoint.liveness.has_failed_disk = lambda: not all(opened.store.disks.health.values())
     endpoint.carry(opened.record.epochs)
     places = MultiDiskLayout(opened.directories)
 
@@ -122,11 +123,11 @@ def build(common: Common, rounds: Rounds) -> Serving:
         memory=Memory(limits.uploads_bytes_max, limits.downloads_bytes_max),
         prefer=common.liveness.by_preference,
     )
-    pinning = PartPinning(store, common.parts, uploads, topology.locate, clock)
+    pinning = PartPinning(store.registers, common.parts, uploads, topology.locate, clock)
     replica = Replica(store, tracer, pinning, len(topology.groups))
     coordinator = Coordinator(
         topology,
-        store,
+        store.registers,
         replica,
         pinning,
         rounds,
@@ -137,7 +138,7 @@ def build(common: Common, rounds: Rounds) -> Serving:
         timing=timing,
     )
     reader = Reader(topology, replica, coordinator, peers, tracer, clock=clock, timing=timing)
-    lister = Lister(topology, store, reader, peers, tracer, timing=timing)
+    lister = Lister(topology, store.queries, reader, peers, tracer, timing=timing)
     leases = ReadLeases(partial(reader.known, with_lease=limits.read_leases), clock)
     grants = _grants(common, leases)
     # after a restart, a node recalls leases from the members of the epoch that it has recorded

@@ -55,13 +55,13 @@ async def coordinating(
 ) -> AsyncIterator[tuple[Coordinator, Others]]:
     """The coordinator of n1, and the other replicas of the group."""
     async with opened(directory) as store:
-        store.disk_generation = 1
-        rounds, others = Rounds("n1", store), Others()
+        store.records.disk_generation = 1
+        rounds, others = Rounds("n1", store.records), Others()
         await rounds.open()
         yield (
             Coordinator(
                 seen_by("n1", group),
-                store,
+                store.registers,
                 cast(Replica, Silent()),
                 cast(PartPinning, None),
                 rounds,

@@ -9,11 +9,11 @@ from impl.errors import ConfigError
 from impl.model import ReplicaSet
 from impl.node.startup.bootstrap import begin_disk_generation, begin_first_disk_generation
 from impl.node.topology import Topology
-from impl.storage.disks import join
-from impl.storage.interface import Store
-from impl.storage.membership import Configured
+from impl.storage.disk_labels import ConfiguredDisk
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
+from impl.storage.tests.rig import store_on
 
 OURS, OTHERS = ReplicaSet(("n1", "n2", "n3"), 2), ReplicaSet(("n2", "n3", "n4"), 2)
 GROUPS = (OURS, OTHERS, OURS, OURS)
@@ -27,14 +27,14 @@ TOPOLOGY = Topology(NodeIdentity("n1", 0, "c0ffee"), ("n1", "n2", "n3", "n4"), G
 def test_an_empty_disk_begins_the_life_after_all_reported_ones_and_has_lost_all_slots_it_may_have(
     tmp_path: Path, reported: tuple[int, ...], disk_generation: int, behind: tuple[int, ...]
 ) -> None:
-    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
+    store = store_on(Sqlite(tmp_path / "registers.db"), 0)
     begin_disk_generation(store, TOPOLOGY, reported)
-    assert (store.disk_generation, store.behind) == (disk_generation, frozenset(behind))
+    assert (store.records.disk_generation, store.disks.behind) == (disk_generation, frozenset(behind))
     store.abandon()
 
 
 def test_the_disks_of_a_used_node_cannot_be_declared_new(tmp_path: Path) -> None:
-    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
+    store = store_on(Sqlite(tmp_path / "registers.db"), 0)
     begin_first_disk_generation(store, "n1")
     with pytest.raises(ConfigError, match="start without --init"):
         begin_first_disk_generation(store, "n1")
@@ -44,22 +44,23 @@ def test_the_disks_of_a_used_node_cannot_be_declared_new(tmp_path: Path) -> None
 def test_beside_a_disk_that_knows_a_later_life_than_the_others_a_new_one_begins_the_life_after_that(
     tmp_path: Path,
 ) -> None:
-    configured = [Configured(tmp_path / name, 1.0) for name in ("a", "b")]
+    configured = [ConfiguredDisk(tmp_path / name, 1.0) for name in ("a", "b")]
     for place in configured:
         place.path.mkdir()
 
-    def opened() -> tuple[Store, list[RegisterStore]]:
-        stores = [RegisterStore(Sqlite(place.path / "registers.db"), 0) for place in configured]
-        return join("n1", configured, stores, len(GROUPS))[0], stores
+    def opened() -> tuple[Store, list[DataDisk]]:
+        options = StoreOptions("n1", 0, len(GROUPS))
+        stores = [DataDisk(Sqlite(place.path / "registers.db"), options) for place in configured]
+        return Store(stores, options), stores
 
     node, stores = opened()
-    node.initialise(3, ())
+    node.records.initialise(3, ())
     for store in stores:
         store.abandon()
     (configured[1].path / "registers.db").rename(tmp_path / "lost")
     node, stores = opened()
-    lost = frozenset(slot for slot in (0, 1, 2, 3) if node.is_lost(slot))
+    lost = frozenset(slot for slot in (0, 1, 2, 3) if node.records.is_lost(slot))
     begin_disk_generation(node, TOPOLOGY, (1, 0))
-    assert (node.disk_generation, node.behind) == (4, lost)
+    assert (node.records.disk_generation, node.disks.behind) == (4, lost)
     for store in stores:
         store.abandon()

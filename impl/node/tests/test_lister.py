@@ -25,7 +25,7 @@ PATHS = st.lists(st.sampled_from("!./0ab/é\U0010ffff"), min_size=1, max_size=4)
 
 
 class OneStore:
-    """The store of a single node, with the `scan` of `RegisterStore`."""
+    """The store of a single node, with the `scan` of `Store`."""
 
     behind: frozenset[int] = frozenset()
 

@@ -20,8 +20,8 @@ from impl.node.limits import Timing
 from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import seen_by
 from impl.node.tests.test_lister import NODE
-from impl.storage.interface import Store
 from impl.storage.sqlite import entries
+from impl.storage.store import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, preparing
 from impl.storage.tests.test_conformance_pages import deleting
@@ -45,18 +45,20 @@ async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple
         scans.append(scan)
         if forgets and len(scans) == 1:
             lister.forget_replies()
-        rows = await respond_to_scan(stores[1], NoTrace(), scan)
+        rows = await respond_to_scan(stores[1].queries, NoTrace(), scan)
         return msgspec.msgpack.decode(msgspec.msgpack.encode(rows), type=Rows)
 
     async def read(path: str) -> Head | None:
-        return max([await store.read(path) for store in stores], key=lambda register: register.accepted).head
+        return max([await store.registers.read(path) for store in stores], key=lambda register: register.accepted).head
 
     peers: Any = SimpleNamespace(
-        scan=scan, at=lambda _, paths, __: stores[1].at(paths), lacking=lambda _, asked, __: stores[1].lacking(asked)
+        scan=scan,
+        at=lambda _, paths, __: stores[1].queries.at(paths),
+        lacking=lambda _, asked, __: stores[1].queries.lacking(asked),
     )
     reader: Any = SimpleNamespace(head=read)
     topology = seen_by(NODE, ReplicaSet((NODE, "n2", "n3"), 2))
-    lister = Lister(topology, stores[0], reader, peers, NoTrace(), timing=Timing())
+    lister = Lister(topology, stores[0].queries, reader, peers, NoTrace(), timing=Timing())
     objects = await lister.objects("b/", limit, None)
     count = len(scans)
     return objects, await lister.page("b/", limit, None, include_deleted=False), count
@@ -71,7 +73,7 @@ async def after(
         stores = [await stack.enter_async_context(serving(*each)) for each in zip(engines, directories, strict=True)]
         for round, (what, path, replicas) in enumerate(steps, start=1):
             for replica in replicas:
-                await stores[replica].apply(path, slot(path), STEPS[what](path, round))
+                await stores[replica].registers.apply(path, slot(path), STEPS[what](path, round))
         return await lists(stores, limit, forgets)
 
 

@@ -22,7 +22,7 @@ from impl.protocol.messages import Accept, Failure, Reply, State
 from impl.protocol.tiering import on_confirm, on_invalidate
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore, sha256
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, disk_stalled, head, opened
 from impl.tests.waiting import until
 
@@ -51,7 +51,7 @@ class Others:
 
 @dataclass
 class Node:
-    store: RegisterStore
+    store: Store
     parts: PartStore
     others: Others
     replica: Replica
@@ -80,7 +80,7 @@ class Node:
     async def evict(self, ref: PartRef) -> bool:
         """Delete a part as the evictor does once the archive has the first generation."""
         self.parts.uses.seen([], [(SLOT, ref.digest)], 0.0)
-        await self.store.apply(PATH, SLOT, partial(on_confirm, path=PATH, generation=1, by="probe", cause=""))
+        await self.store.registers.apply(PATH, SLOT, partial(on_confirm, path=PATH, generation=1, by="probe", cause=""))
         return await self.parts.discard(SLOT, ref.digest)
 
 
@@ -90,7 +90,7 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         parts = PartStore(Layout(directory), RealDisk())
         others = Others(parts)
 
-        pinning = PartPinning(store, parts, cast(Uploads, others), lambda path: (SLOT, GROUP), RealClock())
+        pinning = PartPinning(store.registers, parts, cast(Uploads, others), lambda path: (SLOT, GROUP), RealClock())
         replica = Replica(store, Remembering(), pinning, SLOT + 1)
         yield Node(store, parts, others, replica)
         await replica.close()
@@ -108,7 +108,7 @@ def test_a_head_whose_parts_nobody_has_is_refused_and_what_was_there_stays(tmp_p
             assert "nobody has it" in refused.detail
             one.others.error = DiskFull("no room")
             assert (await one.accept(3, THREE)) == Failure("disk_full", "no room")
-            found = await one.store.read(PATH)
+            found = await one.store.registers.read(PATH)
             assert (found.accepted, cast(Head, found.head).parts) == (Ballot(1, "n2"), (ONE,))
 
     asyncio.run(run())
@@ -140,7 +140,7 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
             await one.accept(1, ONE)
             assert await one.evict(ONE)
             one.others.fetched.clear()
-            found = cast(Head, (await one.store.read(PATH)).head)
+            found = cast(Head, (await one.store.registers.read(PATH)).head)
             amended = apply(Change("amend", "tags", attributes=(("tag", "new"),)), found).head
             assert isinstance(await one.accept_head(2, amended), State) and one.others.fetched == []
             marked = apply(Change("mark", "marker", versioned=True), amended).head
@@ -157,7 +157,7 @@ def test_an_evicted_part_is_fetched_even_if_the_archive_was_doubted_since(tmp_pa
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
             assert await one.evict(ONE)
-            await one.store.apply(PATH, SLOT, partial(on_invalidate, path=PATH, generation=1, cause=""))
+            await one.store.registers.apply(PATH, SLOT, partial(on_invalidate, path=PATH, generation=1, cause=""))
             assert isinstance(await one.accept(2, TWO, older=[ONE]), State)
             assert await one.here() == {ONE.digest, TWO.digest}
 
@@ -168,14 +168,14 @@ def test_a_part_that_is_evicted_while_a_head_is_on_its_way_is_noticed(tmp_path: 
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
-            read = one.store.read
+            read = one.store.registers.read
 
             async def read_then_evict(path: str) -> Register:
                 register = await read(path)
                 await one.evict(ONE)
                 return register
 
-            with patch.object(one.store, "read", read_then_evict):
+            with patch.object(one.store.registers, "read", read_then_evict):
                 assert isinstance(await one.accept(2, TWO, older=[ONE]), State)
             assert await one.here() == {ONE.digest, TWO.digest}
 
@@ -188,7 +188,7 @@ def test_a_part_is_not_collected_from_when_it_is_looked_for_until_its_head_is_du
             await one.parts.put(SLOT, ONE.digest, [BODIES[ONE.digest]])
             with disk_stalled(tmp_path):
                 accepting = asyncio.create_task(one.accept(1, ONE))
-                await until(lambda: one.store.queued[0])
+                await until(lambda: one.store.registers.queued[0])
                 assert not await one.collect(ONE)
             await accepting
             assert await one.here() == {ONE.digest}

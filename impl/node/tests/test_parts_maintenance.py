@@ -29,9 +29,9 @@ from impl.node.maintenance.scrubber import Scrubber
 from impl.node.tests.rig import seen_by
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
-from impl.storage.interface import Store
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import BadSectors, Remembering, head
 from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
 from impl.storage.tests.test_corrupt_rows import rot
@@ -123,7 +123,7 @@ class Node:
         """Accept a head that refers to the part of this path."""
         named = msgspec.structs.replace(head(1, None), parts=(PartRef(digest_of(path), len(body_of(path))),))
         accept = partial(on_accept, request=Accept(path, Ballot(1, "n1"), named, NO_BALLOT))
-        await self.store.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(UNPROMISED))
+        await self.store.registers.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(UNPROMISED))
 
     def there(self) -> set[str]:
         """The paths whose parts are on the disks."""
@@ -160,7 +160,7 @@ async def fail(node: Node, disk: int, path: str, monkeypatch: pytest.MonkeyPatch
     """Take a disk out of service, by a write to one of its paths."""
     break_disk(node.store, disk, monkeypatch)
     with pytest.raises(AmberioError):
-        await node.store.apply(path, slot_of(path, SLOTS), partial(on_accept, request=_newer(path)))
+        await node.store.registers.apply(path, slot_of(path, SLOTS), partial(on_accept, request=_newer(path)))
 
 
 def _newer(path: str) -> Accept:
@@ -272,7 +272,7 @@ def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_othe
             await node.parts.put(slot, digest_of(beside), [body_of(beside)])
             await node.write(beside)
             for path in (*PATHS, beside):
-                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+                await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
         for disk in ("a", "b"):
             rot(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
@@ -300,7 +300,7 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
 
             monkeypatch.setattr(node.parts, "discard", after_a_write)
             await node.collect()
-            assert (await node.store.read(path)).head is not None
+            assert (await node.store.registers.read(path)).head is not None
             assert path in node.there()
 
     asyncio.run(story())
@@ -314,7 +314,7 @@ def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_t
         monkeypatch.setattr(evictor, "PART_CONCURRENCY", 1)
         async with running(tmp_path) as node:
             for path in PATHS:
-                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+                await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
                 node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
             node.not_archived = set(PATHS[:2])
             for _ in range(3):
@@ -347,7 +347,7 @@ def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
         by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
         async with running(tmp_path) as node:
             for path in by_slot[4:]:
-                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+                await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
             for _ in PATHS:
                 await node.evictor.look()
             assert node.there() == set(by_slot[:4])

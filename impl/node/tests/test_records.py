@@ -14,7 +14,7 @@ from impl.node.limits import Timing
 from impl.node.replica.records import Records, take_over
 from impl.node.tests.rig import seen_by
 from impl.protocol.messages import Read, State
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import accepting, head, opened
 from impl.tests.waiting import until
 
@@ -45,26 +45,26 @@ class Others:
         return self.now_s
 
 
-def run(directory: Path, story: Callable[[RegisterStore], Awaitable[None]]) -> None:
+def run(directory: Path, story: Callable[[Store], Awaitable[None]]) -> None:
     """Run a story on n1, where one head waits for the archive."""
 
     async def main() -> None:
         async with asyncio.timeout(20), opened(directory, is_tiered=True) as store:
-            await store.apply("p", SLOT, accepting("p", 1))
-            assert store.backlog.registers == 1
+            await store.registers.apply("p", SLOT, accepting("p", 1))
+            assert store.registers.backlog.registers == 1
             await story(store)
 
     asyncio.run(main())
 
 
-async def until_nothing_waits(store: RegisterStore) -> None:
-    await until(lambda: not store.backlog.registers)
+async def until_nothing_waits(store: Store) -> None:
+    await until(lambda: not store.registers.backlog.registers)
 
 
-def write_back(store: RegisterStore, others: Others, rooms: Any = None) -> WriteBackScheduler:
+def write_back(store: Store, others: Others, rooms: Any = None) -> WriteBackScheduler:
     """An WriteBackScheduler as in start.py; without `rooms`, it must not get as far as the archive."""
     given: Any = others
-    records = Records(seen_by("n1", GROUP), store, cast(Peers, others), Timing())
+    records = Records(seen_by("n1", GROUP), store.registers, cast(Peers, others), Timing())
     settings = ArchiveSettings(kind="directory", mode="write_back")
     return WriteBackScheduler(
         seen_by("n1", GROUP), settings, store, rooms, rooms, records, reach=rooms, liveness=given, clock=given
@@ -72,26 +72,26 @@ def write_back(store: RegisterStore, others: Others, rooms: Any = None) -> Write
 
 
 def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
-        take_over(store, "p", SLOT, (UNSHIPPED, SHIPPED))
+    async def story(store: Store) -> None:
+        take_over(store.registers, "p", SLOT, (UNSHIPPED, SHIPPED))
         await until_nothing_waits(store)
-        found = await store.read("p")
+        found = await store.registers.read("p")
         assert (found.archived, found.is_finalized) == (1, True)
 
     run(tmp_path, story)
 
 
 def test_what_the_archive_refuses_is_set_aside_where_it_is_taken_over(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
-        take_over(store, "p", SLOT, (REFUSED,))
+    async def story(store: Store) -> None:
+        take_over(store.registers, "p", SLOT, (REFUSED,))
         await until_nothing_waits(store)
-        assert (await store.read("p")).quarantined == REFUSED.quarantined
+        assert (await store.registers.read("p")).quarantined == REFUSED.quarantined
 
     run(tmp_path, story)
 
 
 def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         others = Others(SHIPPED)
         ships = write_back(store, others)
         await ships.ship_due()
@@ -105,7 +105,7 @@ def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path)
 
 
 def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         others = Others(PeerError("n2 did not answer in time"))
         ships = write_back(store, others)
         for _ in range(4):

@@ -10,7 +10,7 @@ from impl.node.tests.rig import seen_by
 
 def test_a_head_that_meets_a_bug_does_not_keep_later_ones_from_being_retried() -> None:
     why = Quarantine("an unexpected error", 0, False)
-    store = Mock(quarantined=AsyncMock(side_effect=[[("a", why), ("b", why)], []]))
+    store = Mock(queries=Mock(quarantined=AsyncMock(side_effect=[[("a", why), ("b", why)], []])))
     shipper = Mock(ship=AsyncMock(side_effect=[ValueError("a bug"), None]))
     topology, liveness = seen_by("n1", ReplicaSet(("n1",), 1)), Mock(first_live=lambda _: "n1")
     asyncio.run(Refusals(topology, Mock(), store, shipper, Mock(), liveness=liveness, clock=Mock()).retry_due())

@@ -17,10 +17,10 @@ from impl.node.replica.replica import Replica
 from impl.node.tests.rig import seen_by
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
+from impl.storage.queries import RowPage
 from impl.storage.steps import Committed
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, head, opened
-from impl.storage.walks import Checked
 
 ALONE: Final = ReplicaSet(("n1",), 1)
 PATHS: Final = ["a", "b", "c"]
@@ -37,18 +37,18 @@ def test_one_that_fails_keeps_no_other_from_being_forgotten(
                 await _delete(store, path, 1)
             clock = Clock()
             collector = _collector(store, clock)
-            apply = store.apply
+            apply = store.registers.apply
 
             async def fail(path: str, *step: Any) -> Committed:
                 if path == "a":
                     raise error
                 return await apply(path, *step)
 
-            monkeypatch.setattr(store, "apply", fail)
+            monkeypatch.setattr(store.registers, "apply", fail)
             assert await collector.collect() == 0, "they are young"
             clock.s += GRACE_S
             assert await collector.collect() == 2
-            monkeypatch.setattr(store, "apply", apply)
+            monkeypatch.setattr(store.registers, "apply", apply)
             assert await collector.collect() == 1
 
     asyncio.run(story())
@@ -60,29 +60,29 @@ def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_t
     async def story() -> None:
         async with opened(tmp_path) as store:
             await _delete(store, "a", 1)
-            clock, scan = Clock(), store.tombstones
+            clock, scan = Clock(), store.queries.tombstones
             collector = _collector(store, clock)
 
-            async def scan_and_delete(*bounds: Any) -> Checked:
+            async def scan_and_delete(*bounds: Any) -> RowPage:
                 rows = await scan(*bounds)
                 await _delete(store, "a", 3)
                 return rows
 
             await collector.collect()
             clock.s += GRACE_S
-            monkeypatch.setattr(store, "tombstones", scan_and_delete)
+            monkeypatch.setattr(store.queries, "tombstones", scan_and_delete)
             assert await collector.collect() == 0
 
     asyncio.run(story())
 
 
-async def _delete(store: RegisterStore, path: str, generation: int) -> None:
+async def _delete(store: Store, path: str, generation: int) -> None:
     deleted = msgspec.structs.replace(head(generation, None, deleted=True), content_type="")
     accept = Accept(path, Ballot(generation, "n1"), deleted, NO_BALLOT)
-    await store.apply(path, 0, partial(on_accept, request=accept))
+    await store.registers.apply(path, 0, partial(on_accept, request=accept))
 
 
-def _collector(store: RegisterStore, clock: Clock) -> TombstoneCollector:
+def _collector(store: Store, clock: Clock) -> TombstoneCollector:
     unused: Any = None
     replica = Replica(store, Remembering(), unused, 1)
     return TombstoneCollector(

@@ -12,7 +12,7 @@ from impl.model import Unshipped
 from impl.node.cache import write_back as archiving
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
 from impl.protocol.tiering import on_confirm, on_finalize
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import accepting
 
 
@@ -40,7 +40,7 @@ class Here(Others):
 
 
 def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         for full_s in (1.0, 5.0, 20.0):
             here = Here(full_s)
             ships = write_back(store, here, here)
@@ -60,7 +60,7 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
 ) -> None:
     monkeypatch.setattr(archiving, "PAGE_MAX", 2)
 
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         here = Here(0.0)
         ships, oldest_ms = write_back(store, here, here), [0]
 
@@ -71,7 +71,7 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
             first_ms = max(after[0] + 1, oldest_ms[0])
             return [Unshipped(at_ms, f"p{at_ms}", SLOT, 1) for at_ms in range(first_ms, first_ms + limit)]
 
-        monkeypatch.setattr(store, "unshipped", endless)
+        monkeypatch.setattr(store.queries, "unshipped", endless)
         await ships.ship_due()
         await ships.close()
         assert ships._oldest_ms == oldest_ms[0] > 2
@@ -80,8 +80,8 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
 
 
 def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
-    async def story(store: RegisterStore) -> None:
-        store.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
+    async def story(store: Store) -> None:
+        store.registers.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
         here = Here(0.0)
         ships = write_back(store, here, here)
         await ships.ship_due()
@@ -97,7 +97,7 @@ LIFETIME_S = ArchiveSettings().request_lifetime_s
 class Settles(Others):
     """A node whose archive holds everything, but for the paths in `errors`, of which it reports these errors."""
 
-    def __init__(self, store: RegisterStore, errors: dict[str, Exception]) -> None:
+    def __init__(self, store: Store, errors: dict[str, Exception]) -> None:
         super().__init__(UNSHIPPED)
         self.errors = errors
         self.looked_at: list[str] = []
@@ -110,23 +110,23 @@ class Settles(Others):
         finalize = partial(
             on_finalize, path=path, generation=archived, waited_s=waited_s, request_lifetime_s=LIFETIME_S, cause=""
         )
-        return (await self._store.apply(path, SLOT, finalize)).taken
+        return (await self._store.registers.apply(path, SLOT, finalize)).taken
 
 
-async def archive(store: RegisterStore, *paths: str) -> None:
+async def archive(store: Store, *paths: str) -> None:
     """Write a second generation of each path, and record that the archive holds it."""
     for path in paths:
-        await store.apply(path, SLOT, accepting(path, 2))
-        await store.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="learned", cause=""))
+        await store.registers.apply(path, SLOT, accepting(path, 2))
+        await store.registers.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="learned", cause=""))
 
 
-async def unfinalized(store: RegisterStore) -> list[str]:
-    return [path for path, _ in await store.unfinalized("", 100)]
+async def unfinalized(store: Store) -> list[str]:
+    return [path for path, _ in await store.queries.unfinalized("", 100)]
 
 
 @pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
 def test_a_path_that_cannot_be_settled_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         await archive(store, "a", "b", "c")
         here = Settles(store, {"a": error})
         settles = write_back(store, here, here)
@@ -144,7 +144,7 @@ def test_a_path_that_cannot_be_settled_keeps_no_other_from_it(tmp_path: Path, er
 
 @pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
 def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         await archive(store, "a", "b", "c")
         here = Settles(store, {"a": error})
         settles = write_back(store, here, here)
@@ -162,7 +162,7 @@ def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(
 ) -> None:
     monkeypatch.setattr(archiving, "FINALIZING_MAX", 2)
 
-    async def story(store: RegisterStore) -> None:
+    async def story(store: Store) -> None:
         await archive(store, *"abcde")
         here = Settles(store, {})
         settles = write_back(store, here, here)

@@ -16,7 +16,7 @@ import msgspec
 
 from impl.errors import AmberioError, InternalError, NotYetBuilt
 from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
-from impl.storage.disk_generations import INCARNATIONS
+from impl.storage.records import INCARNATIONS
 
 BINS: Final = 90
 REFUSALS_MAX: Final = 50

@@ -24,7 +24,7 @@ import msgspec
 import xxhash
 
 from impl.model import Register
-from impl.storage.membership import Disk
+from impl.storage.disk_labels import DiskEntry
 
 FORMAT: Final = 1
 REGISTERS: Final = "registers/"
@@ -63,7 +63,7 @@ class Node(msgspec.Struct, frozen=True):
     numbers: dict[str, int]
     disk_generations: dict[str, int]
     behind: list[int]
-    disks: tuple[Disk, ...]
+    disks: tuple[DiskEntry, ...]
 
 
 class Digest(msgspec.Struct, frozen=True):

@@ -18,10 +18,10 @@ import msgspec
 
 from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
 from impl.model import NO_BALLOT, AcceptedPage, Ballot, Quarantine, Register, Unshipped, vacant
+from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, CorruptPages, CorruptRow, CorruptRows, DiskState, Loaded
 from impl.storage.layout import replacement
 from impl.storage.listing import MARKER, TOMBSTONE
-from impl.storage.membership import Disk
 from impl.storage.sqlite import log_end, pages
 from impl.storage.sqlite.migrate import CHECKED_PAGES, FORMAT, format_of, migrate
 from impl.storage.sqlite.rows import (
@@ -226,7 +226,7 @@ def read_state(connection: apsw.Connection) -> DiskState:
             )
         },
         behind=frozenset(slot for (slot,) in connection.execute("SELECT slot FROM behind")),
-        disks=msgspec.convert(disks, tuple[Disk, ...]),
+        disks=msgspec.convert(disks, tuple[DiskEntry, ...]),
     )
 
 

@@ -15,7 +15,7 @@ import msgspec
 import xxhash
 
 from impl.model import Ballot, Head, Packed, Register
-from impl.storage.packed import decode_ballots
+from impl.storage.listing import decode_ballots
 
 HEAD_BYTES_MAX: Final = 8 * 1024
 """A page with a longer head is not read in bulk. This bounds the memory of a page."""

@@ -61,7 +61,7 @@ CREATE TABLE disks (disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NO
     disk_generation INTEGER NOT NULL);
 """
 # `disk_generation` in the table of counters: how often the node was given an empty disk
-# (impl/storage/disk_generations.py).
+# (impl/storage/records.py).
 _DISK_GENERATIONS: Final = """
 CREATE TABLE disk_generations (node TEXT PRIMARY KEY, disk_generation INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE behind (slot INTEGER PRIMARY KEY);

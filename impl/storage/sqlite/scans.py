@@ -11,7 +11,7 @@ import apsw
 import msgspec
 
 from impl.model import Ballot, Register, Rows
-from impl.storage import packed
+from impl.storage import listing as packed
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import (
     DELETIONS_MAX,

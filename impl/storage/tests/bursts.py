@@ -13,7 +13,7 @@ from impl.errors import AmberioError, DiskFull
 from impl.model import Register
 from impl.protocol.acceptor import Step as AcceptorStep
 from impl.storage.steps import Committed
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, preparing
 
 PATHS: Final = ("a", "a/b", "a/c", "b", "é", "\U0001f600")
@@ -55,7 +55,7 @@ class Burst:
     `answers` has the answers in the order in which they came, up to the power cut.
     """
 
-    def __init__(self, asked: list[Step], store: RegisterStore, is_dead: Callable[[], bool]) -> None:
+    def __init__(self, asked: list[Step], store: Store, is_dead: Callable[[], bool]) -> None:
         self.asked = asked
         self.answers: list[tuple[Step, Response]] = []
         self._store = store
@@ -70,7 +70,7 @@ class Burst:
         with stall:
             for step in self.asked:
                 self._ask(step)
-            while self._store.queued[0] < sum(step.what != "read" for step in self._open()):  # noqa: ASYNC110
+            while self._store.registers.queued[0] < sum(step.what != "read" for step in self._open()):  # noqa: ASYNC110
                 await asyncio.sleep(0)  # cold reads come back one by one, without a signal
             for step in reads:
                 self._ask(step)
@@ -85,9 +85,9 @@ class Burst:
         self._unanswered.add(id(step))
         on_response = partial(self._on_response, step)
         if step.what == "read":
-            self._store.read_then(step.path, on_response)
+            self._store.registers.read_then(step.path, on_response)
         else:
-            self._store.apply_then(step.path, slot_of(step.path), step.decide, on_response)
+            self._store.registers.apply_then(step.path, slot_of(step.path), step.decide, on_response)
 
     def _on_response(self, step: Step, answer: Response) -> None:
         if not self._is_dead():

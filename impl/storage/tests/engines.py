@@ -14,12 +14,11 @@ import pytest
 from impl.environment import RealDisk
 from impl.model import slot_of
 from impl.storage import engines
-from impl.storage.disks import join
-from impl.storage.interface import Store
+from impl.storage.disks import DataDisk, StoreOptions
+from impl.storage.engine import Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
-from impl.storage.membership import Configured
 from impl.storage.memory import Budget, Dictionary
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
 from impl.storage.tests.versions import Versions
 from impl.trace import Tracer
@@ -29,7 +28,7 @@ MEMORY: Final = Path("/dev/shm")
 QUICK: Final = MEMORY if os.access(MEMORY, os.W_OK) else None
 """Where many small stores are made: what a power cut leaves is not asked here, so no fsync need wait."""
 
-Engine = Callable[[Path, int], Store]
+OpenStore = Callable[[Path, int], Store]
 """Opens the store of a node in a directory, with a cache of so many bytes; `begin` was not called yet."""
 Story = Callable[[Store], Awaitable[None]]
 
@@ -38,21 +37,30 @@ def slot(path: str) -> int:
     return slot_of(path, SLOTS)
 
 
-def one_disk(name: str, directory: Path, cache_bytes: int) -> RegisterStore:
-    engine = engines.open_engine(name, directory, engines.Opening(RealDisk(), Budget(1 << 30)))
-    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+def _store(cache_bytes: int, *opened: Engine) -> Store:
+    options = StoreOptions("n1", cache_bytes, SLOTS, is_tiered=lambda _: True)
+    return Store([DataDisk(engine, options) for engine in opened], options)
+
+
+def _open(name: str, directory: Path) -> Engine:
+    directory.mkdir(exist_ok=True)
+    return engines.open_engine(name, directory, engines.Opening(RealDisk(), Budget(1 << 30)))
+
+
+def one_disk(name: str, directory: Path, cache_bytes: int) -> Store:
+    return _store(cache_bytes, _open(name, directory))
 
 
 def memory(directory: Path, cache_bytes: int) -> Store:
     """The engine `memory`, but a restart finds its dictionary again; `test_memory.py` has what it really finds."""
     engine = KeyValueEngine(_dictionary(directory))
-    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+    return _store(cache_bytes, engine)
 
 
 def log_tier(directory: Path, cache_bytes: int) -> Store:
     """The hot tier of impl/logtier, which is not among those that `storage.engine` can name."""
     engine = KeyValueEngine(Versions(directory / "hot"))
-    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+    return _store(cache_bytes, engine)
 
 
 @lru_cache(maxsize=8)
@@ -61,13 +69,10 @@ def _dictionary(directory: Path) -> Dictionary:
 
 
 def two_disks(directory: Path, cache_bytes: int) -> Store:
-    places = [Configured(directory / name, 1.0) for name in ("a", "b")]
-    for place in places:
-        place.path.mkdir(exist_ok=True)
-    return join("n1", places, [one_disk("sqlite", place.path, cache_bytes) for place in places], SLOTS)[0]
+    return _store(cache_bytes, _open("sqlite", directory / "a"), _open("sqlite", directory / "b"))
 
 
-ENGINES: Final[Mapping[str, Engine]] = {
+ENGINES: Final[Mapping[str, OpenStore]] = {
     **{name: partial(one_disk, name) for name, kind in engines.ENGINES.items() if kind.is_durable},
     "memory": memory,
     "log tier": log_tier,
@@ -78,13 +83,13 @@ every_engine = pytest.mark.parametrize("engine", ENGINES.values(), ids=ENGINES.k
 
 @asynccontextmanager
 async def serving(
-    engine: Engine, directory: Path, tracer: Tracer | None = None, cache_bytes: int = CACHE_BYTES
+    engine: OpenStore, directory: Path, tracer: Tracer | None = None, cache_bytes: int = CACHE_BYTES
 ) -> AsyncIterator[Store]:
     """The store of a node from its start to its end."""
     store = engine(directory, cache_bytes)
-    if not store.is_initialised:
-        store.initialise(1, ())
-    store.begin()
+    if not store.records.is_initialised:
+        store.records.initialise(1, ())
+    store.records.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())
     try:
         yield store
@@ -92,7 +97,7 @@ async def serving(
         await store.close()
 
 
-def play(engine: Engine, directory: Path, *stories: Story) -> None:
+def play(engine: OpenStore, directory: Path, *stories: Story) -> None:
     """Play each story on the same node, which restarts in between."""
 
     async def run() -> None:

@@ -20,10 +20,18 @@ from impl.model import (
     Unshipped,
     vacant,
 )
+from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, DiskState, Engine, Loaded, Put, Scan, View
-from impl.storage.listing import MARKER, SCAN_BYTES_MAX, TOMBSTONE, deletion_of, without_body, without_older
-from impl.storage.membership import Disk
-from impl.storage.packed import summaries, unpacked
+from impl.storage.listing import (
+    MARKER,
+    SCAN_BYTES_MAX,
+    TOMBSTONE,
+    deletion_of,
+    summaries,
+    unpacked,
+    without_body,
+    without_older,
+)
 from impl.storage.tests.rig import head
 from impl.summary import summary_of
 
@@ -82,7 +90,7 @@ def batches(draw: st.DrawFn) -> Batch:
         floors=draw(st.dictionaries(st.integers(0, 1), floors, max_size=1)),
         disk_generations=draw(st.sampled_from((None, None, {}, {"n2": 3}))),
         behind=draw(st.sampled_from((None, None, frozenset[int](), frozenset({0, 1})))),
-        disks=draw(st.sampled_from((None, None, (Disk(1, "n1", 0.5, 2), Disk(2, "n1", 3.0))))),
+        disks=draw(st.sampled_from((None, None, (DiskEntry(1, "n1", 0.5, 2), DiskEntry(2, "n1", 3.0))))),
     )
 
 

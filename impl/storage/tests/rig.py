@@ -16,11 +16,12 @@ from impl.model import NO_BALLOT, Applied, Ballot, Head, Register
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Engine
 from impl.storage.reserve import Reserve
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Decide
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.trace import Tracer
 
 CACHE_BYTES = 1 << 20
@@ -82,6 +83,17 @@ class BadSectors(RealDisk):
         self.unreadable.discard(file)
 
 
+def store_on(engine: Engine, cache_bytes: int) -> Store:
+    """A store with one disk, not yet started."""
+    options = StoreOptions("n1", cache_bytes)
+    return Store([DataDisk(engine, options)], options)
+
+
+def only_disk(store: Store) -> DataDisk:
+    (disk,) = store.disks.all
+    return disk
+
+
 @asynccontextmanager
 async def opened(
     directory: Path,
@@ -90,11 +102,13 @@ async def opened(
     is_tiered: bool = False,
     reserve: Reserve | None = None,
     engine: Engine | None = None,
-) -> AsyncIterator[RegisterStore]:
+    *,
+    is_only_copy: bool = False,
+) -> AsyncIterator[Store]:
     """The store of a directory, closed cleanly at the end."""
-    store = RegisterStore(engine or Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: is_tiered)
-    store.reserve = reserve
-    store.begin()
+    options = StoreOptions("n1", cache_bytes, is_tiered=lambda _: is_tiered, is_only_copy=lambda: is_only_copy)
+    store = Store([DataDisk(engine or Sqlite(directory / "registers.db"), options, reserve=reserve)], options)
+    store.records.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())
     try:
         yield store
@@ -132,9 +146,9 @@ def preparing(path: str, round: int) -> Decide:
     return partial(on_prepare, request=Prepare(path, Ballot(round, "n1")))
 
 
-def limit_pages(store: RegisterStore, more: int) -> None:
+def limit_pages(disk: DataDisk, more: int) -> None:
     """Let the database grow by so many pages and no further: a full disk, as SQLite reports it."""
-    assert isinstance(store.engine, Sqlite)
-    connection = store.engine.connection
+    assert isinstance(disk.engine, Sqlite)
+    connection = disk.engine.connection
     used = int(connection.pragma("page_count"))
     connection.pragma("max_page_count", used + more)

@@ -3,17 +3,15 @@
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
-from typing import cast
 
 import pytest
 
 from impl.errors import InternalError
 from impl.model import Register, slot_of
-from impl.storage.disks import Disks, join
-from impl.storage.interface import Store
-from impl.storage.membership import Configured
+from impl.storage.disk_labels import ConfiguredDisk
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import CACHE_BYTES, Remembering, accepting
 
 SLOTS = 64
@@ -21,28 +19,30 @@ NODE = "n1"
 PATHS = [f"p/{number:03}" for number in range(120)]
 
 
-def places(directory: Path, *names: str) -> list[Configured]:
-    return [Configured(directory / name, 1.0) for name in names]
+def places(directory: Path, *names: str) -> list[ConfiguredDisk]:
+    return [ConfiguredDisk(directory / name, 1.0) for name in names]
 
 
 class Opened:
     """The registers of a node on these disks, from `start` to `kill` or `close`."""
 
-    def __init__(self, configured: Sequence[Configured], tracer: Remembering | None = None) -> None:
+    def __init__(self, configured: Sequence[ConfiguredDisk], tracer: Remembering | None = None) -> None:
         for place in configured:
             place.path.mkdir(exist_ok=True)
-        self.stores = [RegisterStore(Sqlite(place.path / "registers.db"), CACHE_BYTES) for place in configured]
+        options = StoreOptions(NODE, CACHE_BYTES, SLOTS)
+        self.disks = [DataDisk(Sqlite(place.path / "registers.db"), options, place.weight) for place in configured]
         self.tracer = tracer or Remembering()
         try:
-            self.node, self.directories = join(NODE, configured, self.stores, SLOTS)
+            self.node = Store(self.disks, options)
+            self.directories = self.node.disks.directories
         except BaseException:
             self.kill()
             raise
 
     async def __aenter__(self) -> Store:
-        if not self.node.is_initialised:
-            self.node.initialise(1, ())
-        self.node.begin()
+        if not self.node.records.is_initialised:
+            self.node.records.initialise(1, ())
+        self.node.records.begin()
         self.node.start(asyncio.get_running_loop(), self.tracer)
         return self.node
 
@@ -50,19 +50,18 @@ class Opened:
         await self.node.close()
 
     def kill(self) -> None:
-        for store in self.stores:
-            store.abandon()
+        for disk in self.disks:
+            disk.abandon()
 
 
 async def write(node: Store, path: str, round: int = 1, body: bytes = b"x") -> Register:
-    return (await node.apply(path, slot_of(path, SLOTS), accepting(path, round, body))).register
+    return (await node.registers.apply(path, slot_of(path, SLOTS), accepting(path, round, body))).register
 
 
 def break_disk(node: Store, disk: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """From now on each commit on this disk fails."""
-    store = cast(Disks, node)._stores[disk]
 
     def fail(group: object, prune: int, mark: int) -> float:
         raise InternalError("it is broken, as the test wants it")
 
-    monkeypatch.setattr(store._writer, "_commit", fail)
+    monkeypatch.setattr(node.registers._commits[node.disks.by_number[disk]], "_write", fail)

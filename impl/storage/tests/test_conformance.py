@@ -24,9 +24,9 @@ from impl.model import (
 )
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.storage.interface import Store
 from impl.storage.steps import Committed
-from impl.storage.tests.engines import SLOTS, Engine, every_engine, play, scratch, serving, slot
+from impl.storage.store import Store
+from impl.storage.tests.engines import SLOTS, OpenStore, every_engine, play, scratch, serving, slot
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering, accepting, preparing
 
 PATHS: Final = ("a", "a/b", "a/c", "b", "é", "\U0001f600")
@@ -70,11 +70,11 @@ async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[
         response.add_done_callback(lambda _, index=index: order.append(index))  # type: ignore[misc]
         responses.append(response)
         if what == "read":
-            store.read_then(path, response.set_result)
+            store.registers.read_then(path, response.set_result)
             expected.append(None)
             continue
         decide = accepting(path, round, body) if what == "accept" else preparing(path, round)
-        store.apply_then(path, slot(path), decide, response.set_result)
+        store.registers.apply_then(path, slot(path), decide, response.set_result)
         found = model.get(path, UNPROMISED)
         step = decide(found)
         expected.append((found, step.register, step.taken))
@@ -92,7 +92,7 @@ async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[
     for path in PATHS:
         of_path = [index for index in order if asked[index][1] == path and asked[index][0] != "read"]
         assert of_path == sorted(of_path), "steps on a path are answered in order"
-        assert await store.read(path) == model.get(path, UNPROMISED)
+        assert await store.registers.read(path) == model.get(path, UNPROMISED)
     return changed
 
 
@@ -100,7 +100,7 @@ async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[
 @settings(max_examples=30, deadline=None)
 @given(program=programs, cache_bytes=st.sampled_from((TINY_CACHE_BYTES, CACHE_BYTES)))
 def test_registers_answer_as_a_dict_would_over_restarts_and_evictions(
-    engine: Engine, program: list[Burst | None], cache_bytes: int
+    engine: OpenStore, program: list[Burst | None], cache_bytes: int
 ) -> None:
     async def run(directory: Path) -> None:
         model: dict[str, Register] = {}
@@ -118,38 +118,38 @@ def test_registers_answer_as_a_dict_would_over_restarts_and_evictions(
 
 
 @every_engine
-def test_events_that_the_trace_may_lack_are_left_for_the_next_start(engine: Engine, tmp_path: Path) -> None:
+def test_events_that_the_trace_may_lack_are_left_for_the_next_start(engine: OpenStore, tmp_path: Path) -> None:
     paths = [f"p{number}" for number in range(12)]
 
     async def write(store: Store) -> None:
         for path in paths:
-            await store.apply(path, slot(path), accepting(path, 1))
+            await store.registers.apply(path, slot(path), accepting(path, 1))
 
     play(engine, tmp_path, write)
     again = engine(tmp_path, CACHE_BYTES)
-    left = {disk: events for disk, events in again.events_left()}
+    left = {disk: events for disk, events in again.records.events_left()}
     assert sorted(msgspec.json.decode(event)["path"] for events in left.values() for _, event in events) == sorted(
         paths
     )
-    again.begin()
+    again.records.begin()
     again.abandon()
     last = engine(tmp_path, CACHE_BYTES)
-    assert not any(events for _, events in last.events_left()), "the start before has completed that trace"
+    assert not any(events for _, events in last.records.events_left()), "the start before has completed that trace"
     last.abandon()
 
 
 @every_engine
-def test_events_that_the_trace_has_are_deleted_with_the_next_commit(engine: Engine, tmp_path: Path) -> None:
+def test_events_that_the_trace_has_are_deleted_with_the_next_commit(engine: OpenStore, tmp_path: Path) -> None:
     async def write(store: Store) -> None:
         for round in range(1, 6):
-            await store.apply("p", slot("p"), accepting("p", round))
-        for disk in store.marks:
-            store.prune_events(4, disk)
-        await store.apply("p", slot("p"), accepting("p", 6))
+            await store.registers.apply("p", slot("p"), accepting("p", round))
+        for disk in store.watermarks.own:
+            store.disks.prune_events(4, disk)
+        await store.registers.apply("p", slot("p"), accepting("p", 6))
 
     play(engine, tmp_path, write)
     again = engine(tmp_path, CACHE_BYTES)
-    assert [number for _, events in again.events_left() for number, _ in events] == [5, 6]
+    assert [number for _, events in again.records.events_left() for number, _ in events] == [5, 6]
     again.abandon()
 
 
@@ -157,7 +157,7 @@ def test_events_that_the_trace_has_are_deleted_with_the_next_commit(engine: Engi
 
 
 @every_engine
-def test_slotlets_differ_exactly_where_heads_do(engine: Engine, tmp_path: Path) -> None:
+def test_slotlets_differ_exactly_where_heads_do(engine: OpenStore, tmp_path: Path) -> None:
     paths = [path for path in (f"p{number}" for number in range(400)) if slot(path) == 3]
     (tmp_path / "x").mkdir()
     (tmp_path / "y").mkdir()
@@ -167,17 +167,17 @@ def test_slotlets_differ_exactly_where_heads_do(engine: Engine, tmp_path: Path) 
             for path in paths:
                 for store in (x, y):
                     # promises and ballots may differ between replicas that agree
-                    await store.apply(path, 3, preparing(path, 5 if store is x else 6))
-                    await store.apply(path, 3, accepting(path, 7))
-            assert await x.slotlets(3, 1) == await y.slotlets(3, 1)
-            assert sum(slotlet.objects for slotlet in await x.slotlets(3, 2)) == len(paths)
-            await y.apply(paths[5], 3, accepting(paths[5], 8))
-            pairs = zip(await x.slotlets(3, 2), await y.slotlets(3, 2), strict=True)
+                    await store.registers.apply(path, 3, preparing(path, 5 if store is x else 6))
+                    await store.registers.apply(path, 3, accepting(path, 7))
+            assert await x.queries.slotlets(3, 1) == await y.queries.slotlets(3, 1)
+            assert sum(slotlet.objects for slotlet in await x.queries.slotlets(3, 2)) == len(paths)
+            await y.registers.apply(paths[5], 3, accepting(paths[5], 8))
+            pairs = zip(await x.queries.slotlets(3, 2), await y.queries.slotlets(3, 2), strict=True)
             (differing,) = [mine.prefix for mine, theirs in pairs if mine != theirs]
-            assert paths[5] in [path for path, _ in await y.heads(3, [differing])]
-            for slotlet in await y.slotlets(3, 1):
-                assert len(await y.heads(3, [slotlet.prefix])) == slotlet.objects
-            assert await y.heads(4, [differing]) == []
+            assert paths[5] in [path for path, _ in await y.queries.heads(3, [differing])]
+            for slotlet in await y.queries.slotlets(3, 1):
+                assert len(await y.queries.heads(3, [slotlet.prefix])) == slotlet.objects
+            assert await y.queries.heads(4, [differing]) == []
 
     asyncio.run(run())
 
@@ -188,14 +188,14 @@ def test_slotlets_differ_exactly_where_heads_do(engine: Engine, tmp_path: Path) 
 @every_engine
 @settings(max_examples=15, deadline=None)
 @given(starts=st.lists(st.lists(st.integers(1, 1000), max_size=3), min_size=1, max_size=4))
-def test_no_round_and_no_incarnation_is_ever_used_again(engine: Engine, starts: list[list[int]]) -> None:
+def test_no_round_and_no_incarnation_is_ever_used_again(engine: OpenStore, starts: list[list[int]]) -> None:
     rounds: list[range] = []
     incarnations: list[int] = []
 
     async def story(store: Store, counts: list[int]) -> None:
-        incarnations.append(store.incarnation)
+        incarnations.append(store.records.incarnation)
         for count in counts:
-            first = await store.reserve_rounds(count)
+            first = await store.records.reserve_rounds(count)
             rounds.append(range(first, first + count))
 
     with scratch() as directory:
@@ -205,27 +205,30 @@ def test_no_round_and_no_incarnation_is_ever_used_again(engine: Engine, starts: 
 
 
 @every_engine
-def test_what_a_node_has_recorded_outlives_its_process(engine: Engine, tmp_path: Path) -> None:
+def test_what_a_node_has_recorded_outlives_its_process(engine: OpenStore, tmp_path: Path) -> None:
     async def record(store: Store) -> None:
         for disk_generation in (1, 3, 2):
-            await store.learn("n2", disk_generation)
-        assert await store.recall("place") == 0
-        await store.remember("place", 7)
-        assert await store.imported_part("p", "etag", 1) is None
-        await store.keep_imported_part("p", "etag", 1, "digest")
+            await store.records.learn("n2", disk_generation)
+        assert await store.records.counter("place") == 0
+        await store.records.set_counter("place", 7)
+        assert await store.queries.imported_part("p", "etag", 1) is None
+        await store.queries.keep_imported_part("p", "etag", 1, "digest")
 
     async def recall(store: Store) -> None:
-        assert (store.disk_generation, store.disk_generations) == (1, {"n2": 3}), "a life only rises"
-        assert await store.recall("place") == 7
-        assert await store.imported_part("p", "etag", 1) == "digest"
-        assert await store.imported_part("p", "other", 1) is None
-        assert [await store.imported_among({digest}) for digest in ("digest", "other")] == [[("p", "digest")], []]
+        assert (store.records.disk_generation, store.records.disk_generations) == (1, {"n2": 3}), "a life only rises"
+        assert await store.records.counter("place") == 7
+        assert await store.queries.imported_part("p", "etag", 1) == "digest"
+        assert await store.queries.imported_part("p", "other", 1) is None
+        assert [await store.queries.imported_among({digest}) for digest in ("digest", "other")] == [
+            [("p", "digest")],
+            [],
+        ]
 
     play(engine, tmp_path, record, recall)
 
 
 @every_engine
-def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: Engine, tmp_path: Path) -> None:
+def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: OpenStore, tmp_path: Path) -> None:
     class Once:
         is_wanted = False
         risen = 0
@@ -237,20 +240,20 @@ def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: En
             self.is_wanted, self.risen = False, disk
 
     async def write(store: Store) -> None:
-        rising, before = Once(), dict(store.marks)
-        store.raise_marks(rising)
-        await store.keep_marks({"n2/1": 4})
-        await store.apply("p", slot("p"), accepting("p", 1))
-        assert store.marks == before, "it is not due"
+        rising, before = Once(), dict(store.watermarks.own)
+        store.watermarks.follow(rising)
+        await store.watermarks.persist({"n2/1": 4})
+        await store.registers.apply("p", slot("p"), accepting("p", 1))
+        assert store.watermarks.own == before, "it is not due"
         rising.is_wanted = True
-        await store.apply("p", slot("p"), lambda register: Step(register, False, None))
-        assert store.marks == before, "nothing was written"
+        await store.registers.apply("p", slot("p"), lambda register: Step(register, False, None))
+        assert store.watermarks.own == before, "nothing was written"
         for ballot in (2, 3):
-            await store.apply("p", slot("p"), accepting("p", ballot))
-            assert store.marks == before | {rising.risen: before[rising.risen] + 1}
+            await store.registers.apply("p", slot("p"), accepting("p", ballot))
+            assert store.watermarks.own == before | {rising.risen: before[rising.risen] + 1}
 
     async def look(store: Store) -> None:
-        assert sum(store.marks.values()) == 1 and store.known_marks == {"n2/1": 4}
+        assert sum(store.watermarks.own.values()) == 1 and store.watermarks.known == {"n2/1": 4}
 
     play(engine, tmp_path, write, look)
 
@@ -259,29 +262,29 @@ def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: En
 @pytest.mark.parametrize(("floor", "lower"), [(9, 2), (2, 9)])
 @pytest.mark.parametrize("is_read_before", [False, True])
 def test_a_slot_that_is_caught_up_promises_no_less_than_was_promised_before(
-    engine: Engine, tmp_path: Path, floor: int, lower: int, is_read_before: bool
+    engine: OpenStore, tmp_path: Path, floor: int, lower: int, is_read_before: bool
 ) -> None:
     lost = slot("lost")
     other = next(path for path in (f"other/{number}" for number in range(1000)) if slot(path) == lost)
     wanted = Register(Ballot(max(floor, lower), "n2"), NO_BALLOT, vacant(4))
     store = engine(tmp_path, CACHE_BYTES)
-    assert not store.is_initialised and store.is_lost(lost)
-    store.initialise(2, (lost, (lost + 1) % SLOTS))
+    assert not store.records.is_initialised and store.records.is_lost(lost)
+    store.records.initialise(2, (lost, (lost + 1) % SLOTS))
     store.abandon()
 
     async def catch_up(store: Store) -> None:
-        assert store.behind == {lost, (lost + 1) % SLOTS}
-        await store.apply("lost", lost, accepting("lost", 20))
+        assert store.disks.behind == {lost, (lost + 1) % SLOTS}
+        await store.registers.apply("lost", lost, accepting("lost", 20))
         if is_read_before:
-            assert await store.read(other) == UNPROMISED
+            assert await store.registers.read(other) == UNPROMISED
         for promised in (floor, lower):
             floors = {lost: Register(Ballot(promised, "n2"), NO_BALLOT, vacant(4))}
-            await store.caught_up(floors, events.Back(read="q", counted=(), slots=(lost,), total_slots=SLOTS))
+            await store.registers.caught_up(floors, events.Back(read="q", counted=(), slots=(lost,), total_slots=SLOTS))
         await look(store)
 
     async def look(store: Store) -> None:
-        assert store.behind == {(lost + 1) % SLOTS}
-        assert await store.read(other) == wanted and store.floors([lost]) == [(lost, wanted)]
-        assert (await store.read("lost")).accepted == Ballot(20, "n1"), "a path that has a row is as it was"
+        assert store.disks.behind == {(lost + 1) % SLOTS}
+        assert await store.registers.read(other) == wanted and store.registers.floors([lost]) == [(lost, wanted)]
+        assert (await store.registers.read("lost")).accepted == Ballot(20, "n1"), "a path that has a row is as it was"
 
     play(engine, tmp_path, catch_up, look)

@@ -21,10 +21,10 @@ from impl.model import (
 )
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
-from impl.storage.interface import Store
 from impl.storage.listing import without_body
 from impl.storage.steps import Decide
-from impl.storage.tests.engines import SLOTS, Engine, every_engine, play, scratch, slot
+from impl.storage.store import Store
+from impl.storage.tests.engines import SLOTS, OpenStore, every_engine, play, scratch, slot
 from impl.storage.tests.rig import accepting, head, preparing
 
 PAGES_MAX: Final = 1000
@@ -85,23 +85,23 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
         raise AssertionError(f"{name} does not end")
 
     async def scan(after: str, prefix: str = "") -> tuple[list[object], str | None]:
-        rows = await store.scan(prefix, after or None, limit)
+        rows = await store.queries.scan(prefix, after or None, limit)
         return list(rows.registers), rows.end if rows.has_more else None
 
     async def accepted(after: str) -> tuple[list[object], str | None]:
-        page = await store.accepted_page(everywhere, after, limit)
+        page = await store.queries.accepted_page(everywhere, after, limit)
         return list(page.ballots), page.next_after
 
     async def known(after: str) -> tuple[list[object], str | None]:
-        paths, end = await store.known_page(everywhere, after, limit)
+        paths, end = await store.queries.known_page(everywhere, after, limit)
         return list(paths), end
 
     async def with_parts(after: str) -> tuple[list[object], str | None]:
-        page = await store.registers_with_parts(after, limit)
+        page = await store.queries.registers_with_parts(after, limit)
         return [(path, slot) for path, slot, _ in page.registers], page.next_after
 
     async def tombstones(after: str) -> tuple[list[object], str | None]:
-        page = await store.tombstones(after, limit)
+        page = await store.queries.tombstones(after, limit)
         return [(row.path, row.register) for row in sorted(page.intact, key=lambda row: row.path)], page.next_after
 
     await follow("tombstones", tombstones)
@@ -111,16 +111,16 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
     await follow("known", known)
     await follow("with parts", with_parts)
     for name, query in (
-        ("fresh deletions", store.fresh_deletions),
-        ("unfinalized", store.unfinalized),
-        ("set aside", store.quarantined),
+        ("fresh deletions", store.queries.fresh_deletions),
+        ("unfinalized", store.queries.unfinalized),
+        ("set aside", store.queries.quarantined),
     ):
         last = ""
         while page := await query(last, limit):
             found[name] += page
             last = page[-1][0]
     oldest = NOTHING_AFTER
-    while waiting := await store.unshipped(oldest, limit):
+    while waiting := await store.queries.unshipped(oldest, limit):
         found["unshipped"] += waiting
         oldest = waiting[-1].since_ms, waiting[-1].path
     return found
@@ -128,7 +128,7 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
 
 async def fill(store: Store, registers: dict[str, Register]) -> None:
     async def put(path: str, register: Register) -> None:
-        await store.apply(path, slot(path), lambda _: Step(register, True, None))
+        await store.registers.apply(path, slot(path), lambda _: Step(register, True, None))
 
     await asyncio.gather(*(put(path, register) for path, register in registers.items()))
 
@@ -140,7 +140,7 @@ async def fill(store: Store, registers: dict[str, Register]) -> None:
     limit=st.integers(1, 7),
 )
 def test_the_pages_of_each_query_have_what_it_is_about_once_and_in_order(
-    engine: Engine, kinds: dict[str, str], limit: int
+    engine: OpenStore, kinds: dict[str, str], limit: int
 ) -> None:
     registers = {path: KINDS[kind] for path, kind in kinds.items()}
 
@@ -148,9 +148,11 @@ def test_the_pages_of_each_query_have_what_it_is_about_once_and_in_order(
         await fill(store, registers)
         wanted = expected(registers)
         assert await paged(store, limit) == wanted
-        backlog = store.backlog
+        backlog = store.registers.backlog
         assert (backlog.registers, backlog.quarantined) == (len(wanted["unshipped"]), len(wanted["set aside"]))
-        assert set(store.digests.all()) == {slot(path) for path, register in registers.items() if register.accepted}
+        assert set(store.registers.digests.all()) == {
+            slot(path) for path, register in registers.items() if register.accepted
+        }
 
     with scratch() as directory:
         play(engine, directory, story)
@@ -163,35 +165,35 @@ def deleting(path: str, round: int) -> Decide:
 
 async def listed(store: Store) -> tuple[list[str], list[str]]:
     """The paths that are there, and the deletions that may not be chosen."""
-    rows = await store.scan("", None, 100, with_tombstones=False)
+    rows = await store.queries.scan("", None, 100, with_tombstones=False)
     return [path for path, _ in rows.registers], [path for path, _ in rows.deletions]
 
 
 @every_engine
 def test_only_a_deletion_that_is_agreed_on_is_passed_over_until_something_new_is_written(
-    engine: Engine, tmp_path: Path
+    engine: OpenStore, tmp_path: Path
 ) -> None:
     async def agree(store: Store) -> None:
         for path in ("a", "b", "c"):
-            await store.apply(path, slot(path), accepting(path, 1))
-        await store.apply("b", slot("b"), deleting("b", 2))
+            await store.registers.apply(path, slot(path), accepting(path, 1))
+        await store.registers.apply("b", slot("b"), deleting("b", 2))
         assert await listed(store) == (["a", "c"], ["b"])
-        assert await store.fresh_deletions("", 10) == [("b", Ballot(2, "n1"))]
+        assert await store.queries.fresh_deletions("", 10) == [("b", Ballot(2, "n1"))]
         asked = [("a", Ballot(1, "n1")), ("b", Ballot(1, "n1")), ("b", Ballot(2, "n1")), ("d", NO_BALLOT)]
-        assert sorted(await store.lacking(asked)) == ["a", "b", "d"]
-        await store.agree_on_deletions([("b", Ballot(1, "n1")), ("a", Ballot(1, "n1"))])
+        assert sorted(await store.queries.lacking(asked)) == ["a", "b", "d"]
+        await store.queries.agree_on_deletions([("b", Ballot(1, "n1")), ("a", Ballot(1, "n1"))])
         assert await listed(store) == (["a", "c"], ["b"]), "that was about what was there before"
-        await store.agree_on_deletions([("b", Ballot(2, "n1"))])
-        assert await listed(store) == (["a", "c"], []) and await store.fresh_deletions("", 10) == []
-        await store.apply("b", slot("b"), preparing("b", 5))
+        await store.queries.agree_on_deletions([("b", Ballot(2, "n1"))])
+        assert await listed(store) == (["a", "c"], []) and await store.queries.fresh_deletions("", 10) == []
+        await store.registers.apply("b", slot("b"), preparing("b", 5))
         assert await listed(store) == (["a", "c"], []), "a promise changes nothing of what is accepted"
-        assert len((await store.scan("", None, 100)).registers) == 3
+        assert len((await store.queries.scan("", None, 100)).registers) == 3
 
     async def write_anew(store: Store) -> None:
         assert await listed(store) == (["a", "c"], [])
-        await store.apply("b", slot("b"), deleting("b", 6))
+        await store.registers.apply("b", slot("b"), deleting("b", 6))
         assert await listed(store) == (["a", "c"], ["b"])
-        await store.apply("b", slot("b"), accepting("b", 7))
+        await store.registers.apply("b", slot("b"), accepting("b", 7))
         assert await listed(store) == (["a", "b", "c"], [])
 
     play(engine, tmp_path, agree, write_anew)

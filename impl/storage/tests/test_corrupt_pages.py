@@ -17,12 +17,11 @@ from hypothesis import strategies as st
 from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Register
 from impl.storage import registers as registers_module
-from impl.storage import store as store_module
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.old import make_old, old_rows
-from impl.storage.tests.rig import accepting, opened, preparing
+from impl.storage.tests.rig import accepting, only_disk, opened, preparing
 
 NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
 
@@ -35,10 +34,12 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Regi
     async def fill() -> dict[str, Register]:
         async with opened(file.parent) as store:
             for number, name in enumerate(NAMES):
-                await store.apply(name, 0, accepting(name, 7, b"%d" % number * (3000 if number % 8 == 0 else 50)))
-            await store.apply("promised", 0, preparing("promised", 9))
-            await store.keep_imported_part("imported", "etag", 1, "d" * 3 * pages.PAGE_BYTES)
-            return {path: await store.read(path) for path in (*NAMES, "promised")}
+                await store.registers.apply(
+                    name, 0, accepting(name, 7, b"%d" % number * (3000 if number % 8 == 0 else 50))
+                )
+            await store.registers.apply("promised", 0, preparing("promised", 9))
+            await store.queries.keep_imported_part("imported", "etag", 1, "d" * 3 * pages.PAGE_BYTES)
+            return {path: await store.registers.read(path) for path in (*NAMES, "promised")}
 
     registers = asyncio.run(fill())
     connection = database.open_database(file)
@@ -47,26 +48,26 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Regi
     return file, registers
 
 
-async def count_lost(store: RegisterStore, registers: dict[str, Register]) -> int:
+async def count_lost(store: Store, registers: dict[str, Register]) -> int:
     """How many registers are lost; the others are as they were."""
     lost = set()
     for path, register in registers.items():
         try:
-            assert await store.read(path) == register
+            assert await store.registers.read(path) == register
         except RegisterLost:
             lost.add(path)
-    assert await store.read("never") == Register()
+    assert await store.registers.read("never") == Register()
     try:
-        listed = [path for path, _ in (await store.scan("", None, 100)).registers]
-        assert listed == sorted(registers.keys() - lost) and (store.is_only_copy or not lost)
+        listed = [path for path, _ in (await store.queries.scan("", None, 100)).registers]
+        assert listed == sorted(registers.keys() - lost) and (store.queries._options.is_only_copy() or not lost)
     except NotReady:
         assert lost
     return len(lost)
 
 
-async def scrub(store: RegisterStore) -> None:
+async def scrub(store: Store) -> None:
     first = 0
-    while read := await store.check_file(first, 8):
+    while read := await store.queries.check_file(first, 8):
         first += read
 
 
@@ -90,7 +91,7 @@ def test_a_bit_that_flips_in_any_page_is_noticed_and_nothing_wrong_is_answered(
             async with opened(file.parent) as store:
                 lost = await count_lost(store, registers)
                 await scrub(store)
-                assert pages.check_file(file, None, 0, 1000)[1] and not store.failed.is_set()
+                assert pages.check_file(file, None, 0, 1000)[1] and not store.disks.failed.is_set()
                 outcomes.add("some" if lost else "none")
         except Damaged as error:
             assert "aside and start the node again" in str(error)
@@ -122,9 +123,9 @@ def with_corrupt(kept: tuple[Path, dict[str, Register]], directory: Path, name: 
 def test_a_write_into_a_rotten_page_is_durable(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            written = (await store.apply("new", 0, accepting("new", 3))).register
+            written = (await store.registers.apply("new", 0, accepting("new", 3))).register
         async with opened(tmp_path) as store:
-            assert await store.read("new") == written
+            assert await store.registers.read("new") == written
             assert await count_lost(store, {**kept[1], "new": written}) == 0
 
     with_corrupt(kept, tmp_path, "objects")
@@ -150,8 +151,8 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     async def story() -> None:
         async with opened(tmp_path) as store:
             monkeypatch.setattr(pages, "check_file", beside_a_writer)
-            await store.check_file(0, 1000)
-            assert looks == [False, True] and store._mending is None
+            await store.queries.check_file(0, 1000)
+            assert looks == [False, True] and only_disk(store)._repairing is None
 
     asyncio.run(story())
 
@@ -211,7 +212,7 @@ def test_a_page_on_a_bad_sector_is_written_anew(
         async with opened(tmp_path) as store:
             await scrub(store)
             assert not unreadable and bool(await count_lost(store, kept[1])) == loses
-            assert pages.check_file(file, None, 0, 1000)[1] and not store.failed.is_set()
+            assert pages.check_file(file, None, 0, 1000)[1] and not store.disks.failed.is_set()
 
     file = Path(shutil.copy(kept[0], tmp_path))
     asyncio.run(story())
@@ -228,12 +229,10 @@ def test_a_page_that_was_written_over_is_rotten_though_the_node_is_killed_then(
 
 @pytest.mark.parametrize("is_only_copy", [False, True])
 def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
-    kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_only_copy: bool
+    kept: tuple[Path, dict[str, Register]], tmp_path: Path, is_only_copy: bool
 ) -> None:
-    monkeypatch.setattr(RegisterStore, "is_only_copy", is_only_copy)
-
     async def story() -> None:
-        async with opened(tmp_path) as store:
+        async with opened(tmp_path, is_only_copy=is_only_copy) as store:
             assert await count_lost(store, kept[1]) == len(kept[1])
 
     file = with_corrupt(kept, tmp_path, "registers")
@@ -287,7 +286,7 @@ def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) ->
 def test_a_list_that_meets_a_rotten_page_has_it_mended(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            assert len((await store.scan("", None, 100, with_tombstones=False)).registers) == len(kept[1])
+            assert len((await store.queries.scan("", None, 100, with_tombstones=False)).registers) == len(kept[1])
 
     with_corrupt(kept, tmp_path, "objects")
     asyncio.run(story())
@@ -297,16 +296,15 @@ def test_all_lost_registers_are_reported_however_many_reads_may_wait(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registers_module, "READS_MAX", 4)
-    monkeypatch.setattr(store_module, "REWRITE_CONCURRENCY", 2)
+    monkeypatch.setattr(registers_module, "REWRITE_CONCURRENCY", 2)
     reported: list[str] = []
 
     async def story() -> None:
         async with opened(tmp_path) as store:
-            store.report_lost(reported.append)
-            await store.mended()
+            store.registers.report_lost(reported.append)
+            await only_disk(store).repaired()
             await asyncio.sleep(0)
-            assert store._counting_anew is not None
-            await store._counting_anew
+            await store.registers._rewriting[only_disk(store)]
 
     with_corrupt(kept, tmp_path, "registers")
     asyncio.run(story())

@@ -20,7 +20,7 @@ from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import database, rows, scans
 from impl.storage.sqlite.rows import PUT
 from impl.storage.steps import Recover
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, accepting, head, opened, preparing
 
 COLUMNS = (
@@ -39,7 +39,7 @@ async def kept(directory: Path) -> None:
     """A store with two registers, closed."""
     async with opened(directory) as store:
         for path in ("corrupt", "well"):
-            await store.apply(path, 0, accepting(path, 7, b"a body"))
+            await store.registers.apply(path, 0, accepting(path, 7, b"a body"))
 
 
 def recovering(round: int) -> Recover:
@@ -94,8 +94,8 @@ def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: P
         lost: list[str] = []
         async with opened(tmp_path) as store:
             with pytest.raises(RegisterLost):
-                await store.read("corrupt")
-            store.report_lost(lost.append)
+                await store.registers.read("corrupt")
+            store.registers.report_lost(lost.append)
             assert lost == ["corrupt"]
 
     asyncio.run(story())
@@ -109,8 +109,8 @@ def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_rotten(tmp_path: 
         ended: list[Any] = []
         async with opened(tmp_path) as store:
             recover = recovering(10_000_000) if is_recovered else None
-            store.apply_then("corrupt", 0, preparing("corrupt", 9), ended.append, recover)
-            await store.await_steps()
+            store.registers.apply_then("corrupt", 0, preparing("corrupt", 9), ended.append, recover)
+            await store.registers.await_steps()
             assert [isinstance(each, RegisterLost) for each in ended] == [not is_recovered]
 
     asyncio.run(story())
@@ -125,26 +125,28 @@ def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_r
         rot(tmp_path, change)
         lost: list[str] = []
         async with opened(tmp_path) as store:
-            store.report_lost(lost.append)
+            store.registers.report_lost(lost.append)
             if "body" not in change:  # which no scan reads
                 with pytest.raises(NotReady):
-                    await store.scan("", None, 10)
+                    await store.queries.scan("", None, 10)
             with pytest.raises(RegisterLost) as seen:
-                await store.read("corrupt")
+                await store.registers.read("corrupt")
             for step in (preparing("corrupt", 10_000_000), accepting("corrupt", 10_000_000)):
                 with pytest.raises(RegisterLost):
-                    await store.apply("corrupt", 0, step)
+                    await store.registers.apply("corrupt", 0, step)
             assert seen.value.promised_round >= 7, "it keeps a bound of what it promised"
             with pytest.raises(RegisterLost):
-                await store.apply("corrupt", 0, accepting("corrupt", 8), recovering(seen.value.promised_round))
+                await store.registers.apply(
+                    "corrupt", 0, accepting("corrupt", 8), recovering(seen.value.promised_round)
+                )
             assert lost == ["corrupt"]
-            assert (await store.read("well")).accepted.round == 7
+            assert (await store.registers.read("well")).accepted.round == 7
             above = seen.value.promised_round + 1
-            assert (await store.apply("corrupt", 0, accepting("corrupt", 8), recovering(above))).taken
-            assert (await store.read("corrupt")).accepted == Ballot(above, "n1")
-            assert [path for path, _ in (await store.scan("", None, 10)).registers] == ["corrupt", "well"]
+            assert (await store.registers.apply("corrupt", 0, accepting("corrupt", 8), recovering(above))).taken
+            assert (await store.registers.read("corrupt")).accepted == Ballot(above, "n1")
+            assert [path for path, _ in (await store.queries.scan("", None, 10)).registers] == ["corrupt", "well"]
         async with opened(tmp_path) as store:
-            assert (await store.read("corrupt")).head == head(8, b"another body")
+            assert (await store.registers.read("corrupt")).head == head(8, b"another body")
 
     asyncio.run(story())
 
@@ -152,14 +154,14 @@ def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_r
 def test_a_row_that_rots_under_a_register_in_memory_is_written_anew(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            written = (await store.apply("corrupt", 0, accepting("corrupt", 7, b"a body"))).register
+            written = (await store.registers.apply("corrupt", 0, accepting("corrupt", 7, b"a body"))).register
             rot(tmp_path, "body = x'00'")
-            assert len((await store.check_page("", 10)).corrupt) == 1
-            while (await store.check_page("", 10)).corrupt:  # noqa: ASYNC110 -- each look asks for the repair
+            assert len((await store.queries.check_page("", 10)).corrupt) == 1
+            while (await store.queries.check_page("", 10)).corrupt:  # noqa: ASYNC110 -- each look asks for the repair
                 await asyncio.sleep(0.01)
-            assert await store.read("corrupt") == written
+            assert await store.registers.read("corrupt") == written
         async with opened(tmp_path) as store:
-            assert await store.read("corrupt") == written
+            assert await store.registers.read("corrupt") == written
 
     asyncio.run(story())
 
@@ -171,10 +173,10 @@ def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> 
         await kept(tmp_path)
         rot(tmp_path, "path = 'rottem'")
         async with opened(tmp_path) as store:
-            assert len((await store.check_page("", 10)).corrupt) == 1
-            assert store.failed.is_set()
+            assert len((await store.queries.check_page("", 10)).corrupt) == 1
+            assert store.disks.failed.is_set()
             with pytest.raises(AmberioError, match="empty disk"):
-                await store.read("corrupt")
+                await store.registers.read("corrupt")
 
     asyncio.run(story())
 
@@ -182,11 +184,11 @@ def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> 
 def test_a_rotten_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("corrupt", 0, preparing("corrupt", 7))
+            await store.registers.apply("corrupt", 0, preparing("corrupt", 7))
         rot(tmp_path, "path_checksum = x'00'")
         async with opened(tmp_path) as store:
-            assert [row.is_path_right for row in (await store.check_page("", 10)).corrupt] == [True]
-            assert not store.failed.is_set()
+            assert [row.is_path_right for row in (await store.queries.check_page("", 10)).corrupt] == [True]
+            assert not store.disks.failed.is_set()
 
     asyncio.run(story())
 
@@ -199,21 +201,21 @@ def test_a_caller_is_answered_whatever_goes_wrong_and_so_are_those_behind_it(tmp
     async def story() -> None:
         async with opened(tmp_path, Remembering()) as store:
             with pytest.raises(AmberioError, match="ZeroDivisionError"):
-                await store.apply("a", 0, explode)
-            store.apply_then("a", 0, accepting("a", 1), explode)
-            assert (await store.apply("a", 0, accepting("a", 2))).taken
+                await store.registers.apply("a", 0, explode)
+            store.registers.apply_then("a", 0, accepting("a", 1), explode)
+            assert (await store.registers.apply("a", 0, accepting("a", 2))).taken
             with pytest.raises(NothingWritten, match="OverflowError"):
-                await store.apply("a", 0, accepting("a", 2**70))
-            assert not store.failed.is_set(), "the disk is well"
-            assert (await store.apply("a", 0, accepting("a", 3))).taken
+                await store.registers.apply("a", 0, accepting("a", 2**70))
+            assert not store.disks.failed.is_set(), "the disk is well"
+            assert (await store.registers.apply("a", 0, accepting("a", 3))).taken
 
     asyncio.run(story())
 
 
 def test_a_failing_reader_does_not_block_others(tmp_path: Path) -> None:
-    async def read_after(store: RegisterStore, first: Callable[[Any], Any]) -> object:
-        store.read_then("cold", first)
-        return await store.read("cold")
+    async def read_after(store: Store, first: Callable[[Any], Any]) -> object:
+        store.registers.read_then("cold", first)
+        return await store.registers.read("cold")
 
     async def story() -> None:
         async with opened(tmp_path) as store:

@@ -1,6 +1,7 @@
 """The digests of slots: equal where the same is accepted, however it came to be, and not where something else is."""
 
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -8,9 +9,11 @@ from hypothesis import strategies as st
 
 from impl.errors import NotReady
 from impl.model import NO_BALLOT, Ballot
-from impl.storage.digests import SlotDigests, counted
+from impl.storage.digests import SlotDigests, slot_digests
 
 SLOTS = 3
+DISK = Mock()
+DISKS = Mock(all=[DISK], serving=[DISK], by_slot=[DISK] * SLOTS)
 ballots = st.builds(Ballot, st.integers(1, 3), st.sampled_from(("n1", "n2")))
 paths = st.sampled_from([(f"p{number}", number % SLOTS) for number in range(6)])
 histories = st.lists(st.tuples(paths, ballots), max_size=40)
@@ -23,14 +26,14 @@ def on_disk(accepted: Accepted, random: Random) -> dict[int, int]:
     """What is counted of a disk that has these registers, in any order."""
     rows = [(slot, f"{ballot.round} {ballot.node} {path}") for (path, slot), ballot in accepted.items()]
     random.shuffle(rows)
-    return counted(rows)
+    return slot_digests(rows)
 
 
 def lived(
     history: list[tuple[tuple[str, int], Ballot]], loaded_after: int = 0, random: Random | None = None
 ) -> tuple[SlotDigests, Accepted]:
     """A node that lived through this; it started after `loaded_after` steps, and has counted its disk at the end."""
-    digests = SlotDigests()
+    digests = SlotDigests(DISKS)
     accepted: Accepted = {}
     for (path, slot), ballot in history[:loaded_after]:
         accepted[path, slot] = ballot
@@ -38,7 +41,7 @@ def lived(
     for (path, slot), ballot in history[loaded_after:]:
         digests.change(path, slot, accepted.get((path, slot), NO_BALLOT), ballot)
         accepted[path, slot] = ballot
-    digests.load(at_start)
+    digests._load(DISK, at_start)
     return digests, accepted
 
 
@@ -48,13 +51,13 @@ def test_what_was_lived_through_is_what_is_read_from_the_disk_whenever_that_is_c
 ) -> None:
     whole, accepted = lived(history)
     assert lived(history, loaded_after, random)[0].all() == whole.all()
-    restarted = SlotDigests()
-    restarted.load(on_disk(accepted, random))
+    restarted = SlotDigests(DISKS)
+    restarted._load(DISK, on_disk(accepted, random))
     assert restarted.all() == whole.all()
 
 
 def test_no_digest_is_reported_before_the_disk_is_counted() -> None:
-    digests = SlotDigests()
+    digests = SlotDigests(DISKS)
     digests.change("p", 1, NO_BALLOT, Ballot(1, "n1"))
     with pytest.raises(NotReady):
         digests.all()

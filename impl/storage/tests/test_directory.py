@@ -11,7 +11,7 @@ import pytest
 from impl.errors import ConfigError
 from impl.storage.layout import Lock
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.tests.rig import only_disk, store_on
 
 
 def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
@@ -42,13 +42,13 @@ def test_a_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:
 
 def test_a_database_of_another_format_is_refused_and_left_alone(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
-    RegisterStore(Sqlite(file), 0).engine.close()
+    only_disk(store_on(Sqlite(file), 0)).engine.close()
     connection = apsw.Connection(str(file))
     connection.pragma("user_version", 77)
     connection.close()
     before = file.read_bytes()
     with pytest.raises(ConfigError, match=r"registers.db: has format 77, this version reads formats up to"):
-        RegisterStore(Sqlite(file), 0)
+        store_on(Sqlite(file), 0)
     assert file.read_bytes() == before
 
 
@@ -56,5 +56,5 @@ def test_a_file_that_is_no_database_is_refused_and_left_alone(tmp_path: Path) ->
     file = tmp_path / "registers.db"
     file.write_bytes(b"somebody's diary" * 1000)
     with pytest.raises(ConfigError, match=r"registers.db: cannot be used as a database"):
-        RegisterStore(Sqlite(file), 0)
+        store_on(Sqlite(file), 0)
     assert file.read_bytes() == b"somebody's diary" * 1000

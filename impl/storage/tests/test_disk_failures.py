@@ -18,21 +18,31 @@ from impl.storage.reserve import Reserve
 from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
-from impl.storage.store import RegisterStore
-from impl.storage.tests.rig import CACHE_BYTES, Remembering, accepting, disk_stalled, limit_pages, opened, preparing
+from impl.storage.store import Store
+from impl.storage.tests.rig import (
+    CACHE_BYTES,
+    Remembering,
+    accepting,
+    disk_stalled,
+    limit_pages,
+    only_disk,
+    opened,
+    preparing,
+    store_on,
+)
 from impl.tests.waiting import until
 
 BODY = bytes(20_000)
 
 
-async def fill(store: RegisterStore, at_once: int, most: int) -> tuple[dict[str, Register], list[str]]:
+async def fill(store: Store, at_once: int, most: int) -> tuple[dict[str, Register], list[str]]:
     """Write new paths, some at a time, until the disk is full: what was acknowledged, and what was refused."""
     kept: dict[str, Register] = {}
     refused: list[str] = []
     for first in range(0, most, at_once):
         paths = [f"p{number}" for number in range(first, first + at_once)]
         responses = await asyncio.gather(
-            *(store.apply(path, 1, accepting(path, 1, BODY)) for path in paths), return_exceptions=True
+            *(store.registers.apply(path, 1, accepting(path, 1, BODY)) for path in paths), return_exceptions=True
         )
         for path, response in zip(paths, responses, strict=True):
             if isinstance(response, Committed):
@@ -49,20 +59,20 @@ def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Pa
     async def story() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
-            limit_pages(store, 200)
+            limit_pages(only_disk(store), 200)
             kept, refused = await fill(store, at_once=8, most=400)
             assert kept and refused
             for path in refused:
-                assert await store.read(path) == UNPROMISED
-            limit_pages(store, 1 << 20)
-            again = await store.apply(refused[0], 1, accepting(refused[0], 2))
+                assert await store.registers.read(path) == UNPROMISED
+            limit_pages(only_disk(store), 1 << 20)
+            again = await store.registers.apply(refused[0], 1, accepting(refused[0], 2))
             assert again.found == UNPROMISED and again.taken
             kept[refused[0]] = again.register
         assert {str(event["path"]) for _, event in tracer.durable} == set(kept)
         assert [number for number, _ in tracer.durable] == list(range(1, len(kept) + 1)), "no number is left out"
         async with opened(tmp_path) as store:
-            assert {path: await store.read(path) for path in kept} == kept
-            assert [path for path, _ in (await store.scan("", None, 1000)).registers] == sorted(kept)
+            assert {path: await store.registers.read(path) for path in kept} == kept
+            assert [path for path, _ in (await store.queries.scan("", None, 1000)).registers] == sorted(kept)
 
     asyncio.run(story())
 
@@ -70,21 +80,21 @@ def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Pa
 def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            first = await store.apply("a", 1, accepting("a", 1))
-            limit_pages(store, 2)
+            first = await store.registers.apply("a", 1, accepting("a", 1))
+            limit_pages(only_disk(store), 2)
             with disk_stalled(tmp_path):
-                doomed = [asyncio.ensure_future(store.apply("a", 1, accepting("a", 2, bytes(60_000))))]
-                await until(lambda: store._commits._is_committing)
+                doomed = [asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2, bytes(60_000))))]
+                await until(lambda: store.registers._commits[only_disk(store)]._is_committing)
                 # small, and decided on the state that will not be: in a later group, where alone it would fit
-                doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 3))))
-                doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 2))))
+                doomed.append(asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 3))))
+                doomed.append(asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2))))
             responses = await asyncio.gather(*doomed, return_exceptions=True)
             assert [type(response) for response in responses] == [DiskFull] * 3
-            assert await store.read("a") == first.register
-            after = await store.apply("a", 1, accepting("a", 2))
+            assert await store.registers.read("a") == first.register
+            after = await store.registers.apply("a", 1, accepting("a", 2))
             assert after.taken and after.found == first.register
         async with opened(tmp_path) as store:
-            assert await store.read("a") == after.register
+            assert await store.registers.read("a") == after.register
 
     asyncio.run(story())
 
@@ -92,18 +102,18 @@ def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> Non
 def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable_state(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("a", 1, accepting("a", 1))
-            limit_pages(store, 2)
+            await store.registers.apply("a", 1, accepting("a", 1))
+            limit_pages(only_disk(store), 2)
             responses: list[Committed | AmberioError] = []
 
             def ask_again(failed: Committed | AmberioError) -> None:
                 responses.append(failed)
-                store.apply_then("a", 1, accepting("a", 2), responses.append)
+                store.registers.apply_then("a", 1, accepting("a", 2), responses.append)
 
             with disk_stalled(tmp_path):
-                store.apply_then("a", 1, accepting("a", 5, bytes(60_000)), ask_again)
-                await until(lambda: store._commits._is_committing)
-                store.apply_then("a", 1, accepting("a", 6), responses.append)
+                store.registers.apply_then("a", 1, accepting("a", 5, bytes(60_000)), ask_again)
+                await until(lambda: store.registers._commits[only_disk(store)]._is_committing)
+                store.registers.apply_then("a", 1, accepting("a", 6), responses.append)
             await until(lambda: len(responses) >= 3)
             assert [type(response) for response in responses] == [DiskFull, DiskFull, Committed]
             assert isinstance(responses[2], Committed) and responses[2].found.generation == 1
@@ -114,15 +124,15 @@ def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable
 def test_rounds_are_not_dealt_out_on_a_full_disk(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            first = await store.reserve_rounds(10)
+            first = await store.records.reserve_rounds(10)
             await fill_to_the_brim(store)
             with pytest.raises(DiskFull):
-                await store.apply("new", 1, accepting("new", 1, BODY))
+                await store.registers.apply("new", 1, accepting("new", 1, BODY))
         async with opened(tmp_path) as store:
-            assert await store.reserve_rounds(10) >= first + 10
+            assert await store.records.reserve_rounds(10) >= first + 10
 
-    async def fill_to_the_brim(store: RegisterStore) -> None:
-        limit_pages(store, 20)
+    async def fill_to_the_brim(store: Store) -> None:
+        limit_pages(only_disk(store), 20)
         await fill(store, at_once=1, most=100)
 
     asyncio.run(story())
@@ -181,23 +191,23 @@ def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
 ) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            first = await store.apply("a", 1, accepting("a", 1))
+            first = await store.registers.apply("a", 1, accepting("a", 1))
             failing_disk.broken = True
             with pytest.raises(InternalError):
-                await store.apply("a", 1, accepting("a", 2))
+                await store.registers.apply("a", 1, accepting("a", 2))
             failing_disk.broken = False
-            assert store.failed.is_set()
+            assert store.disks.failed.is_set()
             for path in ("a", "b"):
                 with pytest.raises(DiskFailed):
-                    await store.apply(path, 1, accepting(path, 3))
+                    await store.registers.apply(path, 1, accepting(path, 3))
                 with pytest.raises(DiskFailed):
-                    await store.read(path)
-                assert store.cached(path) is None
+                    await store.registers.read(path)
+                assert store.registers.cached(path) is None
             with pytest.raises(DiskFailed):
-                await store.scan("", None, 10)
+                await store.queries.scan("", None, 10)
         async with opened(tmp_path) as store:
-            assert (await store.read("a")).generation in (1, 2)
-            assert (await store.read("b")) == UNPROMISED and first.taken
+            assert (await store.registers.read("a")).generation in (1, 2)
+            assert (await store.registers.read("b")) == UNPROMISED and first.taken
 
     asyncio.run(story())
 
@@ -212,13 +222,13 @@ def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             failing_disk.database_full = True
-            steps = [await store.apply("a", 1, accepting("a", generation)) for generation in (1, 2, 3)]
+            steps = [await store.registers.apply("a", 1, accepting("a", generation)) for generation in (1, 2, 3)]
             assert all(step.taken for step in steps) and len(tracer.durable) == 3
             failing_disk.database_full = False
-            await store.apply("a", 1, accepting("a", 4))
-            assert not store.failed.is_set()
+            await store.registers.apply("a", 1, accepting("a", 4))
+            assert not store.disks.failed.is_set()
         async with opened(tmp_path) as store:
-            assert (await store.read("a")).generation == 4
+            assert (await store.registers.read("a")).generation == 4
 
     asyncio.run(story())
 
@@ -232,12 +242,12 @@ def test_a_power_cut_right_after_the_acknowledgement_would_take_nothing(
             left: list[set[str]] = []
             for generation in range(1, 4):
                 with disk_stalled(tmp_path):
-                    step = asyncio.ensure_future(store.apply("a", 1, accepting("a", generation)))
+                    step = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", generation)))
                     step.add_done_callback(lambda _: left.append(set(failing_disk.unsynced)))
-                    await until(lambda: store.queued[0])
+                    await until(lambda: store.registers.queued[0])
                 assert (await step).taken
             assert left == [set()] * 3
-            await store.reserve_rounds(5)
+            await store.records.reserve_rounds(5)
             assert not failing_disk.unsynced
 
     asyncio.run(story())
@@ -249,7 +259,7 @@ def test_a_damaged_table_of_events_is_refused_at_the_start(tmp_path: Path) -> No
         "PRAGMA writable_schema=1; UPDATE sqlite_schema SET rootpage = 2 WHERE name = 'events'"
     ).close()
     with pytest.raises(ConfigError, match=r"registers\.db: is damaged"):
-        RegisterStore(Sqlite(file), CACHE_BYTES).durable_events()
+        only_disk(store_on(Sqlite(file), CACHE_BYTES)).engine.events()
 
 
 @pytest.fixture
@@ -275,10 +285,10 @@ def test_a_file_system_without_room_is_a_full_disk_too(small_disk: Path) -> None
         async with opened(small_disk) as store:
             kept, refused = await fill(store, at_once=4, most=200)
             _mount(small_disk, "remount,size=16m")
-            again = await store.apply(refused[0], 1, accepting(refused[0], 1))
-            assert again.taken and not store.failed.is_set()
+            again = await store.registers.apply(refused[0], 1, accepting(refused[0], 1))
+            assert again.taken and not store.disks.failed.is_set()
         async with opened(small_disk) as store:
-            assert {path: await store.read(path) for path in kept} == kept
+            assert {path: await store.registers.read(path) for path in kept} == kept
 
     asyncio.run(story())
 
@@ -293,8 +303,8 @@ def test_a_full_disk_takes_what_a_retry_needs(small_disk: Path) -> None:
         async with opened(small_disk, reserve=reserve) as store:
             kept, _ = await fill(store, at_once=1, most=200)
             for path, register in kept.items():
-                await store.apply(path, 1, preparing(path, 8))
+                await store.registers.apply(path, 1, preparing(path, 8))
                 again = partial(on_accept, request=Accept(path, Ballot(8, "n1"), register.head, NO_BALLOT))
-                assert (await store.apply(path, 1, again)).register.head == register.head
+                assert (await store.registers.apply(path, 1, again)).register.head == register.head
 
     asyncio.run(story())

@@ -5,20 +5,24 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.storage.disk_generations import INCARNATIONS, next_incarnation
+from impl.storage.records import INCARNATIONS, next_incarnation
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.tests.rig import store_on
 
 
 def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_restarts(tmp_path: Path) -> None:
-    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    assert not store.is_initialised and store.is_lost(7) and (store.disk_generation, store.incarnation) == (0, 1)
-    store.initialise(3, (5, 7))
-    given = (store.disk_generation, store.behind, store.incarnation)
-    assert store.is_initialised and given == (3, {5, 7}, 2 * INCARNATIONS + 1)
+    store = store_on(Sqlite(tmp_path / "registers.db"), 0)
+    assert (
+        not store.records.is_initialised
+        and store.records.is_lost(7)
+        and (store.records.disk_generation, store.records.incarnation) == (0, 1)
+    )
+    store.records.initialise(3, (5, 7))
+    given = (store.records.disk_generation, store.disks.behind, store.records.incarnation)
+    assert store.records.is_initialised and given == (3, {5, 7}, 2 * INCARNATIONS + 1)
     store.abandon()
-    again = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    assert (again.disk_generation, again.behind, again.incarnation) == given
+    again = store_on(Sqlite(tmp_path / "registers.db"), 0)
+    assert (again.records.disk_generation, again.disks.behind, again.records.incarnation) == given
     again.abandon()
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 import shutil
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -13,24 +13,25 @@ from hypothesis import strategies as st
 
 from impl.errors import ConfigError
 from impl.model import slot_of
-from impl.protocol.marks import first_mark
-from impl.protocol.placement import deal
-from impl.storage.disks import dealt
-from impl.storage.membership import Claim, Configured, Disk, Membership, judge, renewed
+from impl.protocol.placement import place_on_disks
+from impl.storage.disk_labels import ConfiguredDisk, DiskEntry, DiskLabel, identify, renewed
+from impl.storage.disks import DataDisk, StoreOptions
+from impl.storage.engine import Batch
 from impl.storage.sqlite.database import open_database
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.several_disks import NODE, PATHS, SLOTS, Opened, places, write
+from impl.storage.watermarks import first_watermark
 
 
-def refused(configured: Sequence[Configured]) -> str:
+def refused(configured: Sequence[ConfiguredDisk]) -> str:
     with pytest.raises(ConfigError) as error:
         Opened(configured)
     return str(error.value)
 
 
 @pytest.fixture
-def of_two(tmp_path: Path) -> Iterator[list[Configured]]:
+def of_two(tmp_path: Path) -> Iterator[list[ConfiguredDisk]]:
     """A node with two disks that has served."""
     configured = places(tmp_path, "a", "b")
 
@@ -44,7 +45,7 @@ def of_two(tmp_path: Path) -> Iterator[list[Configured]]:
 
 
 @contextmanager
-def _quarantined(place: Configured) -> Iterator[Path]:
+def _quarantined(place: ConfiguredDisk) -> Iterator[Path]:
     """While this lasts, the disk is not there."""
     aside = place.path.with_suffix(".aside")
     place.path.rename(aside)
@@ -56,111 +57,114 @@ def _quarantined(place: Configured) -> Iterator[Path]:
 
 
 def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_which_slots_it_has_lost(
-    of_two: list[Configured],
+    of_two: list[ConfiguredDisk],
 ) -> None:
     for place in of_two:
         with _quarantined(place):
             for _ in range(2):  # to try it again changes nothing
                 again = Opened(of_two)
-                assert (again.node.is_initialised, again.node.disk_generation) == (False, 1)
+                assert (again.node.records.is_initialised, again.node.records.disk_generation) == (False, 1)
                 for slot, directory in enumerate(again.directories):
-                    assert again.node.is_lost(slot) == (directory == place.path)
+                    assert again.node.records.is_lost(slot) == (directory == place.path)
                 again.kill()
     whole = Opened(of_two)
-    assert whole.node.is_initialised and not any(map(whole.node.is_lost, range(SLOTS)))
+    assert whole.node.records.is_initialised and not any(map(whole.node.records.is_lost, range(SLOTS)))
     whole.kill()
 
 
 def test_a_disk_that_replaces_another_begins_a_life_without_its_slots_and_the_other_disks_keep_theirs(
-    of_two: list[Configured], tmp_path: Path
+    of_two: list[ConfiguredDisk], tmp_path: Path
 ) -> None:
     a, b = of_two
     old = b.path.rename(tmp_path / "old")
     again = Opened(of_two)
-    lost = {slot for slot in range(SLOTS) if again.node.is_lost(slot)}
-    again.node.initialise(2, lost)
+    lost = {slot for slot in range(SLOTS) if again.node.records.is_lost(slot)}
+    again.node.records.initialise(2, lost)
     again.kill()
 
     async def serve() -> None:
         opened = Opened([b, a])
         node = opened.node
-        assert (node.is_initialised, node.disk_generation, node.behind, node.incarnation) == (
+        assert (
+            node.records.is_initialised,
+            node.records.disk_generation,
+            node.disks.behind,
+            node.records.incarnation,
+        ) == (
             True,
             2,
             frozenset(lost),
             2**20 + 1,
         )
-        assert {store.disk: store.disk_generation for store in opened.stores} == {1: 2, 2: 2}
+        assert {disk.number: disk.disk_generation for disk in opened.disks} == {1: 2, 2: 2}
         async with opened:
             for path in PATHS:
                 is_kept = slot_of(path, SLOTS) not in lost
-                assert (await node.read(path)).generation == int(is_kept)
+                assert (await node.registers.read(path)).generation == int(is_kept)
 
     asyncio.run(serve())
-    assert f"{old}: was replaced by another disk and is out of date" in refused([a, Configured(old, 1.0)])
-    assert "was replaced by another disk" in refused([Configured(old, 1.0), b])
+    assert f"{old}: was replaced by another disk and is out of date" in refused([a, ConfiguredDisk(old, 1.0)])
+    assert "was replaced by another disk" in refused([ConfiguredDisk(old, 1.0), b])
 
 
 def test_a_new_life_does_not_raise_the_mark_of_a_disk_with_data_which_would_hide_that_it_is_an_old_copy(
-    of_two: list[Configured], tmp_path: Path
+    of_two: list[ConfiguredDisk], tmp_path: Path
 ) -> None:
     kept, replaced = of_two
     copy = shutil.copytree(kept.path, tmp_path / "copy")
     replaced.path.rename(tmp_path / "lost")
     again = Opened(of_two)
-    before = again.node.marks[1]
-    again.node.initialise(2, ())
-    assert again.node.marks == {1: before, 2: first_mark(2)}
+    before = again.node.watermarks.own[1]
+    again.node.records.initialise(2, ())
+    assert again.node.watermarks.own == {1: before, 2: first_watermark(2)}
     again.kill()
     shutil.rmtree(kept.path)
     copy.rename(kept.path)
     with_copy = Opened(of_two)
-    assert with_copy.node.marks == {1: before, 2: first_mark(2)}
-    assert {store.disk_generation for store in with_copy.stores} == {2}
+    assert with_copy.node.watermarks.own == {1: before, 2: first_watermark(2)}
+    assert {disk.disk_generation for disk in with_copy.disks} == {2}
     with_copy.kill()
 
 
 @pytest.mark.parametrize(("replaced", "is_lost_again"), [(0, False), (1, True)])
 def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or_is_completed_at_the_next_start(
-    of_two: list[Configured], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, replaced: int, is_lost_again: bool
+    of_two: list[ConfiguredDisk], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, replaced: int, is_lost_again: bool
 ) -> None:
     """So a crash costs one life number at most. Disks are identified by their numbers, an empty one too."""
     of_two[replaced].path.rename(tmp_path / "old")
     again = Opened(of_two)
-    lost = {slot for slot in range(SLOTS) if again.node.is_lost(slot)}
-    real = RegisterStore.initialise
+    lost = {slot for slot in range(SLOTS) if again.node.records.is_lost(slot)}
+    real = DataDisk.write_before_start
     initialised: list[int] = []
 
-    def once(
-        store: RegisterStore, disk_generation: int, behind: Collection[int], listed: Sequence[Disk] | None = None
-    ) -> None:
+    def once(disk: DataDisk, batch: Batch) -> None:
         if initialised:
             raise KeyboardInterrupt
-        initialised.append(store.disk)
-        real(store, disk_generation, behind, listed)
+        initialised.append(disk.number)
+        real(disk, batch)
 
     with monkeypatch.context() as crashing, pytest.raises(KeyboardInterrupt):
-        crashing.setattr(RegisterStore, "initialise", once)
-        again.node.initialise(2, lost)
+        crashing.setattr(DataDisk, "write_before_start", once)
+        again.node.records.initialise(2, lost)
     again.kill()
 
     after = Opened(of_two)
-    assert initialised == [1] and after.node.disk_generation == 2
-    assert {slot for slot in range(SLOTS) if after.node.is_lost(slot)} == (lost if is_lost_again else set())
+    assert initialised == [1] and after.node.records.disk_generation == 2
+    assert {slot for slot in range(SLOTS) if after.node.records.is_lost(slot)} == (lost if is_lost_again else set())
     if not is_lost_again:
-        assert after.node.behind == lost and {store.disk_generation for store in after.stores} == {2}
+        assert after.node.disks.behind == lost and {disk.disk_generation for disk in after.disks} == {2}
     after.kill()
     both = [*of_two]
-    both[replaced] = Configured(tmp_path / "old", 1.0)
+    both[replaced] = ConfiguredDisk(tmp_path / "old", 1.0)
     assert "was replaced by another disk and is out of date" in refused(both)
 
 
-def test_the_list_of_disks_is_that_of_the_first_start(of_two: list[Configured], tmp_path: Path) -> None:
+def test_the_list_of_disks_is_that_of_the_first_start(of_two: list[ConfiguredDisk], tmp_path: Path) -> None:
     a, b = of_two
     assert "n1 is given 1 disk but was initialised with 2; set the list back" in refused([a])
     assert f"{tmp_path}/c is not one of them; set the list back" in refused([a, b, *places(tmp_path, "c")])
     assert f"{b.path}: weight is 3 but the node was initialised with 1; set it back" in refused(
-        [a, Configured(b.path, 3.0)]
+        [a, ConfiguredDisk(b.path, 3.0)]
     )
     Opened([b, a]).kill()
 
@@ -181,9 +185,9 @@ def test_a_node_with_one_disk_is_not_given_a_second_one(tmp_path: Path) -> None:
     assert "n1 is given 2 disks but was initialised with 1" in refused(places(tmp_path, "a", "b"))
 
 
-def test_a_disk_of_another_node_and_a_copy_of_a_disk_are_refused(of_two: list[Configured], tmp_path: Path) -> None:
+def test_a_disk_of_another_node_and_a_copy_of_a_disk_are_refused(of_two: list[ConfiguredDisk], tmp_path: Path) -> None:
     a, b = of_two
-    copy = Configured(tmp_path / "copy", 1.0)
+    copy = ConfiguredDisk(tmp_path / "copy", 1.0)
     copy.path.mkdir()
     (copy.path / "registers.db").write_bytes((a.path / "registers.db").read_bytes())
     assert f"{copy.path}: is the same disk as {a.path}, or a copy of it" in refused([a, copy])
@@ -194,31 +198,31 @@ def test_a_disk_of_another_node_and_a_copy_of_a_disk_are_refused(of_two: list[Co
 
 
 def test_a_first_start_that_crashes_at_any_line_is_done_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real = RegisterStore.be
+    real = DataDisk.write_before_start
     for count in itertools.count():
         configured = places(tmp_path, f"{count}a", f"{count}b", f"{count}c")
         left = count
 
-        def be(store: RegisterStore, disk: int, listed: Sequence[Disk], *, is_finalized: bool) -> None:
+        def write_or_crash(disk: DataDisk, batch: Batch) -> None:
             nonlocal left
             if left == 0:
                 raise KeyboardInterrupt
             left -= 1
-            real(store, disk, listed, is_finalized=is_finalized)
+            real(disk, batch)
 
-        monkeypatch.setattr(RegisterStore, "be", be)
+        monkeypatch.setattr(DataDisk, "write_before_start", write_or_crash)
         try:
             Opened(configured).kill()
             break
         except KeyboardInterrupt:
             left = 100
             again = Opened(configured)
-            assert [store.disk for store in again.stores] == [1, 2, 3]
+            assert [store.number for store in again.disks] == [1, 2, 3]
             again.kill()
     assert count == 6
 
 
-LISTED = tuple(Disk(disk, NODE, 1.0) for disk in (1, 2, 3))
+LISTED = tuple(DiskEntry(disk, NODE, 1.0) for disk in (1, 2, 3))
 
 
 @given(st.permutations((1, 2, 3)), st.sets(st.sampled_from((1, 2, 3)), max_size=2), st.data())
@@ -226,10 +230,10 @@ def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_
     order: list[int], empty: set[int], data: st.DataObject
 ) -> None:
     disk_generations = {disk: data.draw(st.integers(1, 3)) for disk in (1, 2, 3)}
-    listed = tuple(Disk(disk, NODE, 1.0, disk_generations[disk]) for disk in (1, 2, 3))
-    configured = [Configured(Path(f"/{disk}"), 1.0) for disk in order]
-    claims = [Claim() if disk in empty else Claim(disk, True, True, listed) for disk in order]
-    membership = judge(NODE, configured, claims)
+    listed = tuple(DiskEntry(disk, NODE, 1.0, disk_generations[disk]) for disk in (1, 2, 3))
+    configured = [ConfiguredDisk(Path(f"/{disk}"), 1.0) for disk in order]
+    claims = [DiskLabel() if disk in empty else DiskLabel(disk, True, True, listed) for disk in order]
+    membership = identify(NODE, configured, claims)
     assert membership.listed == listed and membership.fresh == empty and sorted(membership.disks) == [1, 2, 3]
     for disk, found in zip(order, membership.disks, strict=True):
         assert found == disk or disk in empty
@@ -243,21 +247,24 @@ def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_
     # one that was replaced before does not come back beside those that know of it
     old = data.draw(st.sampled_from(sorted({1, 2, 3} - empty)))
     if len(empty) < 2:
-        newer = tuple(Disk(disk, NODE, 1.0, disk_generations[disk] + (disk == old)) for disk in (1, 2, 3))
+        newer = tuple(DiskEntry(disk, NODE, 1.0, disk_generations[disk] + (disk == old)) for disk in (1, 2, 3))
         known = [
-            claim if disk == old or disk in empty else Claim(disk, True, True, newer)
+            claim if disk == old or disk in empty else DiskLabel(disk, True, True, newer)
             for disk, claim in zip(order, claims, strict=True)
         ]
         with pytest.raises(ConfigError, match=rf"^/{old}: was replaced by another disk and is out of date"):
-            judge(NODE, configured, known)
+            identify(NODE, configured, known)
 
 
 def test_a_list_is_kept_as_it_was_written(tmp_path: Path) -> None:
-    before = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    listed = (Disk(1, NODE, 0.5, 2), Disk(2, NODE, 3.0))
-    before.be(2, listed, is_finalized=False)
-    before.engine.close()
-    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    assert store.claim() == Claim(2, False, False, listed)
+    options = StoreOptions(NODE, 0, SLOTS)
+    files, weights = [tmp_path / "a.db", tmp_path / "b.db"], {1: 0.5, 2: 3.0}
+    store = Store([DataDisk(Sqlite(files[number - 1]), options, weights[number]) for number in weights], options)
+    listed = (DiskEntry(1, NODE, 0.5, 2), DiskEntry(2, NODE, 3.0))
+    second = store.disks.by_number[2]
+    second.write_before_start(second.labelling(listed, is_finalized=False))
     store.abandon()
-    assert dealt(NODE, Membership((1, 2), listed), SLOTS) == deal(NODE, {1: 0.5, 2: 3.0}, SLOTS)
+    again = DataDisk(Sqlite(files[1]), options)
+    assert again.label == DiskLabel(2, False, False, listed)
+    again.abandon()
+    assert tuple(disk.number for disk in store.disks.by_slot) == place_on_disks(NODE, weights, SLOTS)

@@ -2,30 +2,27 @@
 
 import asyncio
 from pathlib import Path
-from typing import cast
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.errors import DiskFailed, DiskFull, InternalError
 from impl.model import slot_of
-from impl.protocol.placement import deal
-from impl.storage.disks import Disks
-from impl.storage.interface import Store
+from impl.protocol.placement import place_on_disks
+from impl.storage.disks import DataDisk
+from impl.storage.engine import INCARNATION, ROUNDS, Batch, View
+from impl.storage.records import ALL_EVENTS
 from impl.storage.sqlite.database import open_database
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, limit_pages
 from impl.storage.tests.several_disks import PATHS, SLOTS, Opened, break_disk, places, write
 
 
 def by_disk(node: Store) -> dict[int, list[str]]:
     """The paths of each disk."""
-    disks = cast(Disks, node)
-    found: dict[int, list[str]] = {}
-    for path in PATHS:
-        found.setdefault(disks._store_of(path).disk, []).append(path)
-    return found
+    return {disk.number: paths for disk, paths in node.disks.split(PATHS, str).items()}
 
 
 # -- which slot is where
@@ -37,12 +34,12 @@ def test_slots_are_dealt_by_weight_and_a_further_disk_takes_slots_but_moves_none
     weights: list[float], node: str
 ) -> None:
     numbered = dict(enumerate(weights, start=1))
-    before = deal(node, numbered, 2048)
+    before = place_on_disks(node, numbered, 2048)
     assert len(before) == 2048 and set(before) <= set(numbered)
     for disk, weight in numbered.items():
         share = 2048 * weight / sum(weights)
         assert abs(before.count(disk) - share) < 5 * share**0.5 + 1
-    after = deal(node, numbered | {len(weights) + 1: 1.0}, 2048)
+    after = place_on_disks(node, numbered | {len(weights) + 1: 1.0}, 2048)
     assert all(now in (was, len(weights) + 1) for was, now in zip(before, after, strict=True))
 
 
@@ -58,13 +55,18 @@ def test_registers_and_parts_lie_on_the_disk_of_their_slot_wherever_it_is_mounte
         (tmp_path / "b").rename(tmp_path / "c")
         again = Opened(places(tmp_path, "c", "a"))
         async with again as node:
-            assert [(await node.read(path)).generation for path in PATHS] == [1] * len(PATHS)
+            assert [(await node.registers.read(path)).generation for path in PATHS] == [1] * len(PATHS)
             assert {directory.name for directory in again.directories} == {"a", "c"}
 
     asyncio.run(story())
 
 
 # -- lists and pages
+
+
+def shorten_scans(view: View, bytes_max: int) -> None:
+    scan = view.scan
+    vars(view)["scan"] = lambda request: scan(msgspec.structs.replace(request, bytes_max=bytes_max))
 
 
 @settings(max_examples=12, deadline=None)
@@ -80,14 +82,14 @@ def test_pages_over_several_disks_are_those_of_one(
     async def story() -> None:
         directory = tmp_path_factory.mktemp("pages")
         opened = Opened(places(directory, "a", "b", "c"))
-        for disk, store in enumerate(opened.stores):
-            store.scan_bytes_max = bytes_max * (1 + disk)  # one page ends long before another one does
         async with opened as node:
+            for disk in opened.disks:  # one page ends long before another one does
+                shorten_scans(disk._view, bytes_max * disk.number)
             await asyncio.gather(*(write(node, path) for path in paths))
             listed: list[str] = []
             after = None
             while True:
-                page = await node.scan(prefix, after, limit)
+                page = await node.queries.scan(prefix, after, limit)
                 assert page.registers or not page.has_more
                 listed += [path for path, _ in page.registers]
                 if not page.has_more:
@@ -99,13 +101,13 @@ def test_pages_over_several_disks_are_those_of_one(
             accepted: list[str] = []
             after = None
             while True:
-                ballots = await node.accepted_page(slots, after, limit)
+                ballots = await node.queries.accepted_page(slots, after, limit)
                 accepted += [path for path, _ in ballots.ballots]
                 after = ballots.next_after
                 if after is None:
                     break
             assert accepted == sorted(path for path in paths if slot_of(path, SLOTS) in slots)
-            assert set(node.digests.all()) == {slot_of(path, SLOTS) for path in paths}
+            assert set(node.registers.digests.all()) == {slot_of(path, SLOTS) for path in paths}
 
     asyncio.run(story())
 
@@ -119,8 +121,8 @@ def test_a_disk_that_outlives_the_loss_of_another_still_completes_the_last_trace
             for path in PATHS[:20]:
                 await write(node, path)
         again = Opened(places(tmp_path, "a", "b"))
-        again.node.initialise(2, ())  # a new life, whose incarnations do not follow on from the last
-        assert sum(len(events) for _, events in again.node.events_left()) == 20
+        again.node.records.initialise(2, ())  # a new life, whose incarnations do not follow on from the last
+        assert sum(len(events) for _, events in again.node.records.events_left()) == 20
         again.kill()
 
     asyncio.run(story())
@@ -133,25 +135,25 @@ def test_an_incarnation_or_a_round_is_never_used_again_though_a_crash_came_betwe
         tracer = Remembering()
         running = Opened(configured, tracer)
         async with running as node:
-            assert node.incarnation == 1 and await node.reserve_rounds(10) == 1
+            assert node.records.incarnation == 1 and await node.records.reserve_rounds(10) == 1
             for path in PATHS[:20]:
                 await write(node, path)
         # a start that dies when the first disk has counted it, and the second has not
         crashed = Opened(configured)
-        assert sum(len(events) for _, events in crashed.node.events_left()) == 20
-        crashed.stores[0].begin()
+        assert sum(len(events) for _, events in crashed.node.records.events_left()) == 20
+        crashed.disks[0].write_before_start(Batch(prune=ALL_EVENTS, numbers={INCARNATION: 2}))
         crashed.kill()
 
         again = Opened(configured)
-        assert again.node.incarnation == 3
+        assert again.node.records.incarnation == 3
         # those of the second disk are of the incarnation before the last, and its trace was completed
-        assert [(disk, events) for disk, events in again.node.events_left()] == [(1, [])]
+        assert [(disk, events) for disk, events in again.node.records.events_left()] == [(1, [])]
         async with again as node:
-            assert await node.reserve_rounds(5) == 11
+            assert await node.records.reserve_rounds(5) == 11
             # a block that one disk knows of and the other one not
-            await again.stores[0].keep_rounds(5000)
+            await again.disks[0].commit(lambda _: Batch(numbers={ROUNDS: 5000}))
         async with Opened(configured) as node:
-            assert node.incarnation == 4 and await node.reserve_rounds(1) == 5001
+            assert node.records.incarnation == 4 and await node.records.reserve_rounds(1) == 5001
 
     asyncio.run(story())
 
@@ -159,23 +161,23 @@ def test_an_incarnation_or_a_round_is_never_used_again_though_a_crash_came_betwe
 def test_rounds_are_dealt_out_while_one_disk_is_full_and_not_when_all_are(tmp_path: Path) -> None:
     configured = places(tmp_path, "a", "b")
 
-    def fill(store: RegisterStore) -> None:
-        async def no_room(last: int) -> None:
+    def fill(disk: DataDisk) -> None:
+        async def refuse(change: object) -> None:
             raise DiskFull("as the test wants it")
 
-        store.keep_rounds = no_room  # type: ignore[method-assign]
+        disk.commit = refuse  # type: ignore[method-assign]
 
     async def story() -> None:
         full = Opened(configured)
         async with full as node:
-            first = await node.reserve_rounds(10)
-            fill(full.stores[0])
-            second = await node.reserve_rounds(10)
-            fill(full.stores[1])
+            first = await node.records.reserve_rounds(10)
+            fill(full.disks[0])
+            second = await node.records.reserve_rounds(10)
+            fill(full.disks[1])
             with pytest.raises(DiskFull):
-                await node.reserve_rounds(10)
+                await node.records.reserve_rounds(10)
         async with Opened(configured) as node:
-            assert first + 10 == second and await node.reserve_rounds(1) >= second + 10
+            assert first + 10 == second and await node.records.reserve_rounds(1) >= second + 10
 
     asyncio.run(story())
 
@@ -192,29 +194,34 @@ def test_a_disk_that_fails_is_silent_and_the_others_go_on(tmp_path: Path, monkey
             break_disk(node, 2, monkeypatch)
             with pytest.raises(InternalError):
                 await write(node, paths[2][0], 2)
-            assert not node.failed.is_set()
+            assert not node.disks.failed.is_set()
             for path in paths[2]:
                 slot = slot_of(path, SLOTS)
-                assert node.cached(path) is None and not node.is_serving(slot)
-                for asked in (node.read(path), write(node, path, 3), node.slotlets(slot, 1), node.heads(slot, [""])):
+                assert node.registers.cached(path) is None and not node.disks.is_serving(slot)
+                for asked in (
+                    node.registers.read(path),
+                    write(node, path, 3),
+                    node.queries.slotlets(slot, 1),
+                    node.queries.heads(slot, [""]),
+                ):
                     with pytest.raises(DiskFailed):
                         await asked
             for path in paths[1]:
                 assert (await write(node, path, 2)).generation == 2
             with pytest.raises(DiskFailed):
-                await node.scan("", None, 1000)  # a list without them would say that they are not there
-            assert set(node.digests.all()) == {slot_of(path, SLOTS) for path in paths[1]}
-            assert await node.reserve_rounds(1) > 0
-            assert cast(Disks, node).health == {1: True, 2: False}
+                await node.queries.scan("", None, 1000)  # a list without them would say that they are not there
+            assert set(node.registers.digests.all()) == {slot_of(path, SLOTS) for path in paths[1]}
+            assert await node.records.reserve_rounds(1) > 0
+            assert node.disks.health == {1: True, 2: False}
 
             break_disk(node, 1, monkeypatch)
             with pytest.raises(InternalError):
                 await write(node, paths[1][0], 3)
-            assert node.failed.is_set()
+            assert node.disks.failed.is_set()
         async with Opened(places(tmp_path, "a", "b")) as node:
             for path in paths[1][1:]:
-                assert (await node.read(path)).generation == 2
-            assert [(await node.read(path)).generation for path in paths[2]] == [1] * len(paths[2])
+                assert (await node.registers.read(path)).generation == 2
+            assert [(await node.registers.read(path)).generation for path in paths[2]] == [1] * len(paths[2])
 
     asyncio.run(story())
 
@@ -223,16 +230,16 @@ def test_a_full_disk_refuses_the_writes_of_its_slots_only(tmp_path: Path) -> Non
     async def story() -> None:
         async with Opened(places(tmp_path, "a", "b")) as node:
             paths = by_disk(node)
-            limit_pages(cast(Disks, node)._stores[1], 2)
+            limit_pages(node.disks.by_number[1], 2)
             with pytest.raises(DiskFull):
                 for path in paths[1]:
                     await write(node, path, body=bytes(20_000))
             for path in paths[2]:
                 await write(node, path, body=bytes(20_000))
-            limit_pages(cast(Disks, node)._stores[1], 1 << 20)
+            limit_pages(node.disks.by_number[1], 1 << 20)
             for path in paths[1]:
                 await write(node, path, 2, body=bytes(20_000))
-            assert len((await node.scan("", None, 1000)).registers) == len(PATHS)
-            assert not node.failed.is_set()
+            assert len((await node.queries.scan("", None, 1000)).registers) == len(PATHS)
+            assert not node.disks.failed.is_set()
 
     asyncio.run(story())

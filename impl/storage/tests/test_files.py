@@ -55,7 +55,7 @@ def test_each_key_has_a_harmless_name_of_its_own(key: str, other: str) -> None:
 def test_a_register_is_soon_a_file_with_its_name_a_line_of_json_and_its_body(tmp_path: Path) -> None:
     async def story() -> None:
         async with asyncio.timeout(WAIT_S), opened(tmp_path, engine=files(tmp_path)) as store:
-            await store.apply(CAT, 1, accepting(CAT, 3, b"meow\nmeow"))
+            await store.registers.apply(CAT, 1, accepting(CAT, 3, b"meow\nmeow"))
             while not record(tmp_path).exists():  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
 
@@ -69,7 +69,7 @@ def test_the_journal_of_a_node_that_writes_only_counters_stays_short(tmp_path: P
     async def story() -> None:
         async with opened(tmp_path, engine=files(tmp_path)) as store:
             for number in range(PENDING_MAX + 5):
-                await store.remember("place", number)
+                await store.records.set_counter("place", number)
             assert len(RealDisk().names(tmp_path / "files/journal")) < PENDING_MAX
 
     asyncio.run(story())

@@ -10,8 +10,7 @@ import msgspec
 
 from impl.model import Register
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
-from impl.storage.tests.rig import opened
+from impl.storage.tests.rig import only_disk, opened, store_on
 from impl.storage.tests.victim import DATABASE, NODE, PATHS
 from impl.trace import complete, trace_file
 
@@ -41,7 +40,7 @@ def load_then_kill(directory: Path, acknowledged: int, commits: int = -1) -> tup
 
 async def on_disk(directory: Path) -> dict[str, Register]:
     async with opened(directory) as store:
-        return {path: await store.read(path) for path in PATHS}
+        return {path: await store.registers.read(path) for path in PATHS}
 
 
 def trace_lines(directory: Path, incarnation: int) -> list[dict[str, object]]:
@@ -58,11 +57,11 @@ def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agre
         )
         rounds.append(first_round)
 
-        store = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
-        assert store.incarnation == incarnation + 1
-        complete(tmp_path, NODE, incarnation, store.durable_events())
-        disk = {path: register.accepted.round for path, register in store.engine.read_all(PATHS).items()}
-        store.engine.close()
+        store = store_on(Sqlite(tmp_path / DATABASE), 0)
+        assert store.records.incarnation == incarnation + 1
+        complete(tmp_path, NODE, incarnation, only_disk(store).engine.events())
+        disk = {path: register.accepted.round for path, register in only_disk(store).engine.read_all(PATHS).items()}
+        only_disk(store).engine.close()
 
         lines = trace_lines(tmp_path, incarnation)
         assert [line["seq"] for line in lines] == list(range(1, len(lines) + 1))
@@ -79,20 +78,20 @@ def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agre
 def test_a_start_that_is_killed_before_it_serves_takes_nothing_from_the_trace_of_the_last(tmp_path: Path) -> None:
     generations, _ = load_then_kill(tmp_path, 30)
     assert generations
-    before = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
-    events = before.durable_events()
-    before.engine.close()  # killed here: it has opened the database, and has begun nothing
+    before = store_on(Sqlite(tmp_path / DATABASE), 0)
+    events = only_disk(before).engine.events()
+    only_disk(before).engine.close()  # killed here: it has opened the database, and has begun nothing
 
-    again = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
-    assert (again.incarnation, again.durable_events()) == (before.incarnation, events)
-    complete(tmp_path, NODE, again.incarnation - 1, again.durable_events())
-    again.begin()
-    again.engine.close()  # and here: its start counts, and there is nothing left to complete
+    again = store_on(Sqlite(tmp_path / DATABASE), 0)
+    assert (again.records.incarnation, only_disk(again).engine.events()) == (before.records.incarnation, events)
+    complete(tmp_path, NODE, again.records.incarnation - 1, only_disk(again).engine.events())
+    again.records.begin()
+    only_disk(again).engine.close()  # and here: its start counts, and there is nothing left to complete
 
-    last = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
-    assert last.incarnation == again.incarnation + 1 and not last.durable_events()
-    assert complete(tmp_path, NODE, last.incarnation - 1, last.durable_events()) == 0
-    last.engine.close()
+    last = store_on(Sqlite(tmp_path / DATABASE), 0)
+    assert last.records.incarnation == again.records.incarnation + 1 and not only_disk(last).engine.events()
+    assert complete(tmp_path, NODE, last.records.incarnation - 1, only_disk(last).engine.events()) == 0
+    only_disk(last).engine.close()
     traced_last = {
         str(line["path"]): line["generation"] for line in trace_lines(tmp_path, 1) if line["event"] == "Accept"
     }

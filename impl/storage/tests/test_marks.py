@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from impl.protocol.marks import WATERMARKS_PER_DISK
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
+from impl.storage.tests.rig import store_on
+from impl.storage.watermarks import WATERMARKS_PER_DISK
 
 
 def test_an_empty_disk_begins_a_later_life_with_a_mark_above_those_of_earlier_ones(tmp_path: Path) -> None:
-    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
-    store.initialise(3, ())
-    assert store.marks == {1: 2 * WATERMARKS_PER_DISK}
+    store = store_on(Sqlite(tmp_path / "registers.db"), 0)
+    store.records.initialise(3, ())
+    assert store.watermarks.own == {1: 2 * WATERMARKS_PER_DISK}
     store.abandon()

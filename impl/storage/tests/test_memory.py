@@ -9,11 +9,11 @@ from impl.environment import RealDisk
 from impl.errors import DiskFull
 from impl.model import UNPROMISED
 from impl.storage.engines import Opening, open_engine
-from impl.storage.interface import Store
 from impl.storage.layout import Layout
 from impl.storage.memory import Budget, MemoryDisk
 from impl.storage.parts import PartStore, sha256
 from impl.storage.reserve import Reserve
+from impl.storage.store import Store
 from impl.storage.tests.engines import one_disk, play, slot
 from impl.storage.tests.rig import accepting, opened
 from impl.storage.tests.test_conformance_pages import deleting
@@ -21,14 +21,14 @@ from impl.storage.tests.test_conformance_pages import deleting
 
 def test_a_restarted_node_has_lost_its_disk_and_still_counts_its_starts(tmp_path: Path) -> None:
     async def write(store: Store) -> None:
-        await store.apply("p", slot("p"), accepting("p", 1))
+        await store.registers.apply("p", slot("p"), accepting("p", 1))
 
     async def read(store: Store) -> None:
-        assert store.incarnation == 2 and await store.read("p") == UNPROMISED
+        assert store.records.incarnation == 2 and await store.registers.read("p") == UNPROMISED
 
     play(lambda directory, cache_bytes: one_disk("memory", directory, cache_bytes), tmp_path, write, read)
     again = one_disk("memory", tmp_path, 0)
-    assert not again.is_initialised and again.is_lost(slot("p"))
+    assert not again.records.is_initialised and again.records.is_lost(slot("p"))
     assert [file.name for file in tmp_path.iterdir()] == ["incarnation"]
 
 
@@ -43,10 +43,10 @@ def test_a_budget_that_is_used_up_refuses_writes_and_takes_deletes(tmp_path: Pat
             for body in (bytes(60_000), b""):
                 with pytest.raises(DiskFull):
                     for path in (f"{len(body)}/{number}" for number in range(100)):
-                        await store.apply(path, 1, accepting(path, 1, body))
+                        await store.registers.apply(path, 1, accepting(path, 1, body))
             for path in ("never written", "60000/0", "60000/1"):
-                await store.apply(path, 1, deleting(path, 2))
-            await store.apply("more", 1, accepting("more", 1, bytes(60_000)))
+                await store.registers.apply(path, 1, deleting(path, 2))
+            await store.registers.apply("more", 1, accepting("more", 1, bytes(60_000)))
 
     asyncio.run(story())
 

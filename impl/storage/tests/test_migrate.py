@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from impl.errors import ConfigError, DiskFull
 from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
-from impl.storage import disk_generations, packed
+from impl.storage import listing
 from impl.storage.sqlite import database, migrate, scans
 from impl.storage.sqlite.rows import row_of
 from impl.storage.tests.old import make_old, old_registers, old_rows
@@ -36,15 +36,13 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
         assert database.read_all(connection, [path]) == {path: register}
     assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(registers)
     page = scans.scan(connection, "s", None, 1000, with_tombstones=False, may_pack=True).packed
-    assert page is not None and [summary.etag for summary in packed.summaries(page)] == ["e"]
+    assert page is not None and [summary.etag for summary in listing.summaries(page)] == ["e"]
     deleted = [path for path, register in sorted(registers.items()) if register.is_tombstone]
     assert [path for path, _ in scans.fresh_deletions(connection, "", 1000)] == deleted, "so lists need not read them"
     assert database.read_state(connection).number("incarnation") == 7
     assert database.read_state(connection).number("rounds") == 3000
     state = database.read_state(connection)
-    assert (state.number(disk_generations.DISK_GENERATION), state.disk_generations) == (1, {}), (
-        "it was started, so it has lived"
-    )
+    assert (state.number("disk_generation"), state.disk_generations) == (1, {}), "it was started, so it has lived"
     assert list(database.read_events(connection)) == [(1, b'{"event":"Accept"}'), (2, b'{"event":"Prepare"}')]
 
 
@@ -90,7 +88,7 @@ def test_an_older_database_whose_node_never_started_has_no_life_yet(tmp_path: Pa
     old.execute("DELETE FROM node")
     old.close()
     connection = database.open_database(tmp_path / "registers.db")
-    assert database.read_state(connection).number(disk_generations.DISK_GENERATION) == 0
+    assert database.read_state(connection).number("disk_generation") == 0
 
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12)

@@ -13,9 +13,8 @@ from hypothesis import strategies as st
 
 from impl.environment import RealDisk
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
-from impl.storage.blocks import BLOCK_BYTES, covering
 from impl.storage.layout import Layout
-from impl.storage.parts import PartStore
+from impl.storage.parts import BLOCK_BYTES, PartStore, covering
 from impl.storage.tests.rig import BadSectors
 
 PART = b"the bytes of a part" * 1000

@@ -15,10 +15,9 @@ from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.model import UNPROMISED
 from impl.protocol import events
 from impl.storage import commits
-from impl.storage import disk_generations as disk_generations
 from impl.storage.steps import Committed
-from impl.storage.store import RegisterStore
-from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing
+from impl.storage.store import Store
+from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, only_disk, opened, preparing
 from impl.tests.moved import assert_moved
 from impl.tests.waiting import until
 
@@ -26,17 +25,17 @@ from impl.tests.waiting import until
 def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            first = await store.apply("a", 1, accepting("a", 1))
+            first = await store.registers.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
-                second = asyncio.ensure_future(store.apply("a", 1, accepting("a", 2)))
-                refused = asyncio.ensure_future(store.apply("a", 1, accepting("a", 1)))
-                cold = asyncio.ensure_future(store.apply("b", 1, accepting("b", 1)))
-                cold_read = asyncio.ensure_future(store.read("b"))
+                second = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2)))
+                refused = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 1)))
+                cold = asyncio.ensure_future(store.registers.apply("b", 1, accepting("b", 1)))
+                cold_read = asyncio.ensure_future(store.registers.read("b"))
                 await asyncio.sleep(0.1)
                 # the cached state is still the published one; a step that saw a newer one waits for it to be durable
-                assert await store.read("a") == first.register
+                assert await store.registers.read("a") == first.register
                 assert not (second.done() or refused.done() or cold.done())
-            assert (await refused).register == (await second).register == await store.read("a")
+            assert (await refused).register == (await second).register == await store.registers.read("a")
             assert not (await refused).taken
             # a read of nothing may be answered with nothing, or with what is durable by then
             assert await cold_read in (UNPROMISED, (await cold).register)
@@ -48,14 +47,14 @@ def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path, cache_bytes=0) as store:
             for path in ("a", "b"):  # the cache keeps one entry at least: b's
-                await store.apply(path, 1, accepting(path, 1))
+                await store.registers.apply(path, 1, accepting(path, 1))
             with disk_stalled(tmp_path):
-                step = asyncio.ensure_future(store.apply("a", 1, accepting("a", 2)))
-                await until(lambda: store.queued[0])
-                await store.read("b")
-                read = asyncio.ensure_future(store.read("a"))
+                step = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2)))
+                await until(lambda: store.registers.queued[0])
+                await store.registers.read("b")
+                read = asyncio.ensure_future(store.registers.read("a"))
                 await asyncio.sleep(0.05)
-                assert store.cached("a") is None and not read.done() and not step.done()
+                assert store.registers.cached("a") is None and not read.done() and not step.done()
             assert await read == (await step).register
 
     asyncio.run(story())
@@ -68,8 +67,8 @@ def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) ->
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             with disk_stalled(tmp_path):
-                step = asyncio.ensure_future(store.apply("a", 1, accepting("a", 1)))
-                await until(lambda: store.queued[0])
+                step = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 1)))
+                await until(lambda: store.registers.queued[0])
                 assert tracer.touched == [("a", UNPROMISED)] and not tracer.durable
             assert (await step).taken
 
@@ -85,17 +84,19 @@ def test_steps_that_wait_together_are_committed_together_and_published_in_order(
             commits_before = _commits(store)
             with disk_stalled(tmp_path):
                 for number in range(300):
-                    done.append(asyncio.ensure_future(store.apply(f"p{number}", 1, accepting(f"p{number}", 1))))
+                    done.append(
+                        asyncio.ensure_future(store.registers.apply(f"p{number}", 1, accepting(f"p{number}", 1)))
+                    )
                     done[-1].add_done_callback(lambda _, n=number: order.append(n))  # type: ignore[misc]
-                await until(lambda: store.queued[0] == 300)
+                await until(lambda: store.registers.queued[0] == 300)
                 assert not order
-                assert_moved(store.metrics, metrics.STEPS_QUEUED, metrics.STEPS_QUEUED_BYTES)
+                assert_moved(store.registers, metrics.STEPS_QUEUED, metrics.STEPS_QUEUED_BYTES)
             await asyncio.wait_for(asyncio.gather(*done), WAIT_S)
             # one group was stuck on the disk, everything else went with the next
             assert _commits(store) - commits_before <= 2
             numbers = [number for number, _ in tracer.durable]
             assert numbers == list(range(1, 301)) and sorted(order) == list(range(300))
-            assert store.queued == (0, 0)
+            assert store.registers.queued == (0, 0)
 
     asyncio.run(story())
 
@@ -105,15 +106,17 @@ def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch:
 
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("a", 1, accepting("a", 1))
+            await store.registers.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
-                waiting = [asyncio.ensure_future(store.apply("a", 1, accepting("a", 2 + n))) for n in range(3)]
-                await until(lambda: store.queued[0] == 3)
+                waiting = [
+                    asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2 + n))) for n in range(3)
+                ]
+                await until(lambda: store.registers.queued[0] == 3)
                 responses: list[Committed | AmberioError] = []
-                store.apply_then("a", 1, accepting("a", 9), responses.append)
+                store.registers.apply_then("a", 1, accepting("a", 9), responses.append)
                 assert isinstance(responses[0], Overloaded)
             await asyncio.gather(*waiting)
-            assert (await store.apply("a", 1, accepting("a", 9))).taken
+            assert (await store.registers.apply("a", 1, accepting("a", 9))).taken
 
     asyncio.run(story())
 
@@ -125,12 +128,12 @@ def test_a_look_at_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) 
         tracer = Remembering()
         async with opened(tmp_path, tracer, cache_bytes=0) as store:
             with disk_stalled(tmp_path):
-                steps = [asyncio.ensure_future(store.apply("a", 1, preparing("a", 1 + n))) for n in range(5)]
-                await until(lambda: store.queued[0] == 5)
-                await store.read("b")  # now "a" is not in memory any more
+                steps = [asyncio.ensure_future(store.registers.apply("a", 1, preparing("a", 1 + n))) for n in range(5)]
+                await until(lambda: store.registers.queued[0] == 5)
+                await store.registers.read("b")  # now "a" is not in memory any more
                 looks = [
                     asyncio.ensure_future(
-                        store.look("a", lambda register: (register.promised.round, len(tracer.durable)))
+                        store.registers.inspect("a", lambda register: (register.promised.round, len(tracer.durable)))
                     )
                     for _ in range(3)
                 ]
@@ -142,8 +145,8 @@ def test_a_look_at_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) 
     asyncio.run(story())
 
 
-def _commits(store: RegisterStore) -> float:
-    (histogram,) = [family for family in store.metrics.collect() if family.name == "amberio_commit_seconds"]
+def _commits(store: Store) -> float:
+    (histogram,) = [family for family in store.registers.collect() if family.name == "amberio_commit_seconds"]
     return next(sample.value for sample in histogram.samples if sample.name.endswith("_count"))
 
 
@@ -154,8 +157,8 @@ def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(t
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             loop = asyncio.get_running_loop()
-            blocked = store._reader.ask(loop, lambda _: gate.wait(WAIT_S))
-            store.apply_then("cold", 7, preparing("cold", 1), done.append)
+            blocked = only_disk(store).in_reader(lambda _: gate.wait(WAIT_S))
+            store.registers.apply_then("cold", 7, preparing("cold", 1), done.append)
             loop.call_later(0.1, gate.set)
         assert await blocked
         assert len(tracer.durable) == 1, "the trace ends after this"
@@ -168,11 +171,15 @@ def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(t
 def test_a_closed_store_refuses_late_work_and_reports_no_failure_of_its_disk(tmp_path: Path) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("a", 1, accepting("a", 1))
-        late = store.apply("a", 1, accepting("a", 2)), store.read("cold"), store.remember("counter", 1)
+            await store.registers.apply("a", 1, accepting("a", 1))
+        late = (
+            store.registers.apply("a", 1, accepting("a", 2)),
+            store.registers.read("cold"),
+            store.records.set_counter("counter", 1),
+        )
         errors = await asyncio.wait_for(asyncio.gather(*late, return_exceptions=True), WAIT_S)
         assert [type(error) for error in errors] == [NotReady] * 3
-        assert not store.is_failed
+        assert not only_disk(store).is_failed
 
     asyncio.run(story())
 
@@ -187,13 +194,13 @@ def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_eve
             is_decided.wait(WAIT_S)
             raise DiskFull("no room")
 
-        monkeypatch.setattr(disk_generations, "catch_up", refuse)
+        monkeypatch.setattr("impl.storage.registers._raising", refuse)
         async with opened(tmp_path, tracer) as store:
-            await store.read("p")  # so that its step is decided at once
+            await store.registers.read("p")  # so that its step is decided at once
             back = events.Back(read="q", counted=(), slots=(1,), total_slots=2)
-            catching_up = asyncio.create_task(store.caught_up({1: UNPROMISED}, back))
+            catching_up = asyncio.create_task(store.registers.caught_up({1: UNPROMISED}, back))
             await asyncio.sleep(0)
-            step = asyncio.create_task(store.apply("p", 0, accepting("p", 1)))
+            step = asyncio.create_task(store.registers.apply("p", 0, accepting("p", 1)))
             await asyncio.sleep(0)
             is_decided.set()
             with pytest.raises(DiskFull):

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.model import Ballot, Register, Version
-from impl.storage import packed
+from impl.storage import listing
 from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import database, scans
 from impl.storage.sqlite.rows import PUT, row_of
@@ -109,7 +109,7 @@ def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> No
 def summaries_in(connection: apsw.Connection) -> list[Summary] | None:
     """The packed page of all objects; None if it is not packed."""
     page = scans.scan(connection, "", None, 100, with_tombstones=False, may_pack=True).packed
-    return None if page is None else packed.summaries(page)
+    return None if page is None else listing.summaries(page)
 
 
 texts = st.text(st.characters(codec="utf-8"), min_size=1, max_size=6)

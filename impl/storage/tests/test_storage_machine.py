@@ -32,11 +32,10 @@ from impl.protocol.tests.refuting import walk
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
 from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, PoweredTracer, Step
 from impl.storage.tests.kept import KeptParts, KeptRegisters
 from impl.storage.tests.power import PoweredDisk, Trouble
-from impl.storage.tests.rig import CACHE_BYTES, disk_stalled, limit_pages
+from impl.storage.tests.rig import CACHE_BYTES, disk_stalled, limit_pages, only_disk, store_on
 from impl.storage.uses import Part
 
 MEMORY: Final = Path("/dev/shm")
@@ -104,23 +103,23 @@ class StorageMachine(RuleBasedStateMachine):
         self.check()
         if is_traced:  # what was published has its line, and the next commit may forget it
             self.traced = max((number for number, _ in self.tracer.durable), default=0)
-            self.store.prune_events(self.traced)
+            self.store.disks.prune_events(self.traced)
 
     @rule(limit=st.integers(1, 7))
     def scan(self, limit: int) -> None:
         """Every prefix from every start: if both were drawn, a start that equals its prefix would be rare."""
         last = max((number for number, _ in self.tracer.durable), default=0)
         for prefix, after in product(("", "a", "a/", "b", "\U0001f600", "z"), (None, "", "a", "a/b", "b", "zz")):
-            found = self.runner.run(self.store.scan(prefix, after, limit))
+            found = self.runner.run(self.store.queries.scan(prefix, after, limit))
             assert found == msgspec.structs.replace(self.kept.scan(prefix, after, limit), as_of=((1, last),))
 
     @rule(slot=st.integers(0, SLOTS - 1))
     def heads_of_a_slot(self, slot: int) -> None:
-        assert dict(self.runner.run(self.store.heads(slot, [""]))) == self.kept.heads(slot)
+        assert dict(self.runner.run(self.store.queries.heads(slot, [""]))) == self.kept.heads(slot)
 
     @rule(count=st.integers(1, 50))
     def reserve_rounds(self, count: int) -> None:
-        first = self.runner.run(self.store.reserve_rounds(count))
+        first = self.runner.run(self.store.records.reserve_rounds(count))
         assert first > self.rounds, "a round is given out once"
         self.rounds = first + count - 1
 
@@ -222,7 +221,7 @@ class StorageMachine(RuleBasedStateMachine):
         burst = self.play(asked, stalls)
         refused = self.settle(burst)
         assert all(isinstance(error, InternalError | DiskFailed) for error in refused)
-        assert self.store.failed.is_set() or not refused, "who cannot know what is durable stops"
+        assert self.store.disks.failed.is_set() or not refused, "who cannot know what is durable stops"
         with suppress(InternalError):  # APSW passes on what its VFS said while SQLite copied the log back at last
             self.runner.run(self.close())
         self.disk.start_again()
@@ -242,13 +241,13 @@ class StorageMachine(RuleBasedStateMachine):
         """`is_known` is what it will find there."""
         file = self.directory / "registers.db"
         try:
-            self.store = RegisterStore(Sqlite(file, log_pages_max=self.log_pages_max), self.cache_bytes)
+            self.store = store_on(Sqlite(file, log_pages_max=self.log_pages_max), self.cache_bytes)
         except ConfigError as error:
             raise AssertionError("what is left is a database") from error
-        assert self.store.incarnation == self.incarnation + 1, "each start counts"
+        assert self.store.records.incarnation == self.incarnation + 1, "each start counts"
         self.incarnation += 1
-        self.events_left = self.store.durable_events()
-        self.store.begin()
+        self.events_left = only_disk(self.store).engine.events()
+        self.store.records.begin()
         self.tracer, self.traced = PoweredTracer(lambda: self.disk.is_dead), 0
         if is_known:
             self.kept.start()
@@ -265,7 +264,7 @@ class StorageMachine(RuleBasedStateMachine):
     async def limit(self, more_pages: int) -> None:
         """On the writer's thread, which may still be copying the log back."""
         await asyncio.get_running_loop().run_in_executor(
-            self.store._writer._thread, limit_pages, self.store, more_pages
+            only_disk(self.store)._writer, limit_pages, only_disk(self.store), more_pages
         )
 
     def play(self, asked: list[Step], stalls: bool) -> Burst:
@@ -283,7 +282,7 @@ class StorageMachine(RuleBasedStateMachine):
     def register(self, path: str) -> Register:
         """The published register; a database that cannot be read is no answer."""
         try:
-            return self.runner.run(self.store.read(path))
+            return self.runner.run(self.store.registers.read(path))
         except InternalError as error:
             raise AssertionError("what is left is a database") from error
 

@@ -18,7 +18,7 @@ from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
-from impl.storage.tests.rig import accepting, opened
+from impl.storage.tests.rig import accepting, only_disk, opened
 from impl.storage.tests.test_corrupt_pages import scrub
 
 BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
@@ -33,8 +33,8 @@ def intact(tmp_path_factory: pytest.TempPathFactory) -> Path:
     async def fill() -> None:
         async with opened(file.parent) as store:
             for path, body in BODIES.items():
-                await store.apply(path, 0, accepting(path, 7, body))
-            await store.keep_imported_part("imported", "etag", 1, "d" * 9 * PAGE_BYTES)
+                await store.registers.apply(path, 0, accepting(path, 7, body))
+            await store.queries.keep_imported_part("imported", "etag", 1, "d" * 9 * PAGE_BYTES)
 
     asyncio.run(fill())
     with closing(database.open_database(file)) as connection:
@@ -94,8 +94,8 @@ def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_p
     async def story(directory: Path) -> None:
         async with opened(directory) as store:
             await scrub(store)
-            assert {path: head.body for path in BODIES if (head := (await store.read(path)).head)} == BODIES
-            assert store.engine.check_structure(lambda: False)
+            assert {path: head.body for path in BODIES if (head := (await store.registers.read(path)).head)} == BODIES
+            assert only_disk(store).engine.check_structure(lambda: False)
 
     for page in pages_of(intact, "name IN (SELECT name FROM sqlite_master WHERE type = 'index')"):
         (directory := tmp_path / str(page)).mkdir()
@@ -135,10 +135,14 @@ def test_a_disk_whose_open_file_is_replaced_neither_acknowledges_nor_verifies(
 ) -> None:
     async def story() -> None:
         async with opened(tmp_path) as store:
-            await store.apply("a", 0, accepting("a", 7, b"body"))
+            await store.registers.apply("a", 0, accepting("a", 7, b"body"))
             shutil.move(shutil.copy(tmp_path / name, tmp_path / "copy"), tmp_path / name)
             with pytest.raises(AmberioError, match="replaced"):
-                await (store.apply("b", 0, accepting("b", 7, b"body")) if writes else store.check_page("", 10))
-            assert store.is_failed
+                await (
+                    store.registers.apply("b", 0, accepting("b", 7, b"body"))
+                    if writes
+                    else store.queries.check_page("", 10)
+                )
+            assert only_disk(store).is_failed
 
     asyncio.run(story())

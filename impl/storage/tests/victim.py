@@ -8,6 +8,7 @@ acknowledged.
 """
 
 import asyncio
+import itertools
 import os
 import sys
 import time
@@ -19,10 +20,12 @@ from impl.model import NO_BALLOT, Ballot
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
+from impl.storage.disks import DataDisk
+from impl.storage.registers import Registers
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.steps import Committed, Job
-from impl.storage.store import RegisterStore
-from impl.storage.tests.rig import head
+from impl.storage.steps import Committed, PendingStep
+from impl.storage.store import Store
+from impl.storage.tests.rig import head, only_disk, store_on
 from impl.trace import FileTrace, complete
 
 NODE = "n1"
@@ -32,21 +35,23 @@ FLUSH_EVERY = 7
 
 
 async def serve(directory: Path, commits: int) -> None:
-    store = Dying(Sqlite(directory / DATABASE), 10_000)
-    store.commits_left = commits
-    complete(directory, NODE, store.incarnation - 1, store.durable_events())
-    store.begin()
-    tracer = FileTrace(directory, NODE, store.incarnation, lambda: time.time_ns() // 1_000_000, store.prune_events)
+    store = store_on(Sqlite(directory / DATABASE), 10_000)
+    die_after(store.registers, commits)
+    complete(directory, NODE, store.records.incarnation - 1, only_disk(store).engine.events())
+    store.records.begin()
+    tracer = FileTrace(
+        directory, NODE, store.records.incarnation, lambda: time.time_ns() // 1_000_000, store.disks.prune_events
+    )
     tracer.start("c1", (NODE,))
     store.start(asyncio.get_running_loop(), tracer)
-    first = await store.reserve_rounds(1000)
+    first = await store.records.reserve_rounds(1000)
     print("rounds", first, flush=True)
     for path in PATHS:
-        write_next(store, tracer, path, (await store.read(path)).generation)
+        write_next(store, tracer, path, (await store.registers.read(path)).generation)
     await asyncio.Event().wait()
 
 
-def write_next(store: RegisterStore, tracer: FileTrace, path: str, generation: int) -> None:
+def write_next(store: Store, tracer: FileTrace, path: str, generation: int) -> None:
     """Write the next generation, as soon as the one before it is acknowledged."""
     generation += 1
     body = bytes(generation % 3000)
@@ -61,19 +66,19 @@ def write_next(store: RegisterStore, tracer: FileTrace, path: str, generation: i
             print(path, generation, flush=True)
         write_next(store, tracer, path, generation)
 
-    store.apply_then(path, 1, partial(on_accept, request=request), acknowledge)
+    store.registers.apply_then(path, 1, partial(on_accept, request=request), acknowledge)
 
 
-class Dying(RegisterStore):
-    """A store whose process ends between a commit and its publication."""
+def die_after(registers: Registers, commits: int) -> None:
+    """End the process between this commit and its publication."""
+    publish, made = registers._publish, itertools.count(1)
 
-    commits_left = 0
-
-    def _publish(self, group: list[Job], commit_s: float) -> None:
-        self.commits_left -= 1
-        if self.commits_left == 0:
+    def publish_or_die(disk: DataDisk, group: list[PendingStep], commit_s: float) -> None:
+        if next(made) == commits:
             os._exit(9)
-        super()._publish(group, commit_s)
+        publish(disk, group, commit_s)
+
+    vars(registers)["_publish"] = publish_or_die
 
 
 if __name__ == "__main__":

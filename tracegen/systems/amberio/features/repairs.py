@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from impl.errors import InvalidArgument
 from impl.model import NO_BALLOT, Register, present
 from impl.node.startup.running import NodeRuntime
-from impl.storage.slotlets import path_hash
+from impl.storage.digests import path_hash
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.sim.inside import Inside

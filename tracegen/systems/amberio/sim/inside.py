@@ -15,23 +15,16 @@ import apsw
 from impl.archive.remote import RemoteArchive
 from impl.cluster.marks import Marks
 from impl.errors import InternalError
-from impl.model import (
-    UPLOAD_PARTS_START,
-    Head,
-    Register,
-    replicated,
-)
+from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
 from impl.node.maintenance.recoverer import Recoverer
 from impl.node.replica.grants import Grants
 from impl.node.startup.running import NodeRuntime
-from impl.storage.digests import counted
-from impl.storage.disks import Disks
-from impl.storage.engine import CorruptRows, Engine
+from impl.storage.digests import slot_digests
+from impl.storage.disks import DataDisk
+from impl.storage.engine import INCARNATION, CorruptRows, Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.memory import ENTRY_BYTES, Budget
-from impl.storage.opened import INCARNATION
 from impl.storage.sqlite.engine import Sqlite
-from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
 
 COMMIT_PAGES_MAX: Final = 100
@@ -72,25 +65,26 @@ class Inside:
 
     def __init__(self, running: NodeRuntime) -> None:
         self.running = running
-        self.store = store = cast("Disks | RegisterStore", running._store)
-        self._all = store._all if type(store) is Disks else (cast(RegisterStore, store),)
+        self.store = running._store
+        self._registers = self.store.registers
+        self._all = self.store.disks.all
 
     @property
     def is_whole(self) -> bool:
         """Are all disks in service?"""
-        return not any(store.is_failed for store in self._all)
+        return not any(disk.is_failed for disk in self._all)
 
     @property
     def slots_behind(self) -> int:
         """The number of slots that it has not caught up on after a lost disk."""
-        return len(self.store.behind)
+        return len(self.store.disks.behind)
 
     @property
     def is_ready_too_soon(self) -> bool:
         """Does it pass its health check while it lacks slots, so that an operator would stop the next node?"""
         node = self.running.node
         groups = node.membership().groups
-        return any(node.node_id in groups[slot].nodes for slot in self.store.behind) and node.not_ready() is None
+        return any(node.node_id in groups[slot].nodes for slot in self.store.disks.behind) and node.not_ready() is None
 
     @property
     def is_ready_too_long(self) -> bool:
@@ -101,38 +95,38 @@ class Inside:
     @property
     def marks(self) -> Mapping[str, int]:
         """The high-water marks that it knows, by disk name."""
-        marks = self._all[0]._rising
+        marks = self.store.watermarks._schedule
         assert isinstance(marks, Marks)
         return marks.all()
 
     @property
     def marks_on_disk(self) -> Mapping[str, int]:
         """The marks of other nodes that it has written down."""
-        return self.store.known_marks
+        return self.store.watermarks.known
 
     def disk_of(self, slot: int) -> int:
         """The number of the disk that holds a slot."""
-        return (self.store._by_slot[slot] if isinstance(self.store, Disks) else self.store).disk
+        return self.store.disks.by_slot[slot].number
 
     def uncached_engine(self) -> Engine:
         """The engine of its first disk, whose cache is emptied, as other requests would do in time."""
-        self._all[0]._cache.drop(lambda _: True)
+        self._registers._cache.drop(lambda _: True)
         return self._all[0].engine
 
     def cached(self, path: str) -> Register | None:
         """The register of a path, if it is in memory."""
-        entries = (store._cache._entries.get(path) for store in self._all if not store.is_failed)
-        return next((entry[0] for entry in entries if entry is not None), None)
+        entry = self._registers._cache._entries.get(path)
+        return None if entry is None or self.store.disks.of_path(path).is_failed else entry[0]
 
     @cached_property
     def rows(self) -> list[Row]:
         """All rows on its disks."""
-        return [row for store in self._all for row in _rows(store)]
+        return [row for disk in self._all for row in _rows(disk)]
 
     def uses(self, slot: int | None = None) -> dict[Part, list[Use]]:
         """The parts that the heads of objects name, in one slot or in all."""
         uses: dict[Part, list[Use]] = {}
-        rows = self.rows if slot is None else [row for store in self._all for row in _rows(store, slot)]
+        rows = self.rows if slot is None else [row for disk in self._all for row in _rows(disk, slot)]
         for path, at, register in rows:
             if register is None or register.head is None or path.startswith(UPLOAD_PARTS_START):
                 continue
@@ -146,27 +140,31 @@ class Inside:
 
     def copies(self) -> Iterator[Copy]:
         """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
-        backlog = self.store.backlog
-        waiting = zip(*(store.engine.waiting() for store in self._all), strict=True)
+        backlog = self.store.registers.backlog
+        waiting = zip(*(disk.engine.waiting() for disk in self._all), strict=True)
         yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), tuple(map(sum, waiting)))
-        for store in self._all:
-            digests = {slot: digest for slot, digest in store.digests._digests.items() if digest}
-            yield Copy(f"slot digests of disk {store.disk}", digests, counted(store.engine.accepted()))
-            state = store.engine.state()
-            yield Copy(f"floors of disk {store.disk}", store._floors, state.floors)
-            yield Copy(f"start that disk {store.disk} counts", self.running.node.incarnation, state.number(INCARNATION))
-            yield Copy(f"slots that disk {store.disk} is behind in", set(store.behind), set(state.behind))
+        for disk in self._all:
+            digests = {slot: digest for slot, digest in self._registers.digests._digests[disk].items() if digest}
+            yield Copy(f"slot digests of disk {disk.number}", digests, slot_digests(disk.engine.accepted()))
+            state = disk.engine.state()
+            slots = {slot for slot, its in enumerate(self.store.disks.by_slot) if its is disk}
+            yield Copy(f"floors of disk {disk.number}", dict(self._registers.floors(slots)), state.floors)
+            yield Copy(
+                f"start that disk {disk.number} counts", self.running.node.incarnation, state.number(INCARNATION)
+            )
+            yield Copy(
+                f"slots that disk {disk.number} is behind in", slots & self.store.disks.behind, set(state.behind)
+            )
         for path, _, register in self.rows:
             if (cached := self.cached(path)) is not None:
                 yield Copy(f"register of {path}", cached, register)
 
     def misplaced(self) -> Iterator[str]:
         """What it keeps where it does not look for it, or without counting it."""
-        for store in self._all:
-            if isinstance(self.store, Disks):
-                foreign = [slot for slot in store._floors if self.store._by_slot[slot] is not store]
-                yield from (f"the floor of slot {slot} on disk {store.disk}" for slot in foreign)
-            budget = store.reserve._space if store.reserve else None
+        for disk in self._all:
+            foreign = [slot for slot in disk.state.floors if self.disk_of(slot) != disk.number]
+            yield from (f"the floor of slot {slot} on disk {disk.number}" for slot in foreign)
+            budget = disk.reserve._space if disk.reserve else None
             least_bytes = len(self.rows) * ENTRY_BYTES
             if isinstance(budget, Budget) and budget._used_bytes - budget._reserved_bytes < least_bytes:
                 yield "more in memory than its budget has counted"
@@ -198,37 +196,43 @@ class Inside:
         if (tiering := self.running.tiering) is not None:
             held["fetches from the archive"] = len(tiering._fetcher._fetching)
             held["places in the queue for the archive"] = cast(RemoteArchive, tiering._archive)._requests.waiting
-        for store in self._all:
-            cache = store._cache
-            held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued
-            if isinstance(engine := store.engine, Sqlite):
+        for disk in self._all:
+            queue = self._registers._commits[disk]
+            held[f"jobs of disk {disk.number}"], held[f"bytes of jobs of disk {disk.number}"] = (
+                queue.jobs,
+                queue.size_bytes,
+            )
+            if isinstance(engine := disk.engine, Sqlite):
                 excess = engine._log_pages - engine._log_pages_max - COMMIT_PAGES_MAX
-                held[f"pages of the log of disk {store.disk}"] = max(excess, 0)
-            held[f"paths of disk {store.disk}"] = len(store._in_flight) + len(store._cold)
-            held[f"cache of disk {store.disk}"] = cache.size[1] - sum(size for _, size in cache._entries.values())
+                held[f"pages of the log of disk {disk.number}"] = max(excess, 0)
+            held[f"paths of disk {disk.number}"] = len(self._registers._flights(disk)) + len(
+                self._registers._cold[disk]
+            )
+        cache = self._registers._cache
+        held["cache of registers"] = cache.size[1] - sum(size for _, size in cache._entries.values())
         return held
 
 
-def _rows(store: RegisterStore, slot: int | None = None) -> list[Row]:
-    if store.is_failed:
+def _rows(disk: DataDisk, slot: int | None = None) -> list[Row]:
+    if disk.is_failed:
         return []
     try:
-        return [Row(path, at, _read(store, path)) for path, at in _paths(store) if slot in (None, at)]
+        return [Row(path, at, _read(disk, path)) for path, at in _paths(disk) if slot in (None, at)]
     except (apsw.Error, InternalError):
         return []
 
 
-def _paths(store: RegisterStore) -> list[tuple[str, int]]:
+def _paths(disk: DataDisk) -> list[tuple[str, int]]:
     """Each path with its slot, in order, without reading its register."""
-    if isinstance(store.engine, Sqlite):
-        return list(store.engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
-    assert isinstance(store.engine, KeyValueEngine)
-    return [(path, store._slot_of(path)) for path in store.engine._index.all.after(None)]
+    if isinstance(disk.engine, Sqlite):
+        return list(disk.engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
+    assert isinstance(disk.engine, KeyValueEngine)
+    return [(path, disk._options.slot_of(path)) for path in disk.engine._index.all.after(None)]
 
 
-def _read(store: RegisterStore, path: str) -> Register | None:
+def _read(disk: DataDisk, path: str) -> Register | None:
     try:
-        return store.engine.read_all([path]).get(path)
+        return disk.engine.read_all([path]).get(path)
     except CorruptRows:
         return None
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
-from impl.storage.queries import Queries
+from impl.storage import queries
 from tracegen.core.scenario import Scenario
 
 SMALL_SHARE: Final = 0.6
@@ -86,15 +86,14 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.maintenance.recoverer": {"AT_ONCE_MAX": _AT_ONCE, "BATCH": _PAGE},
     "impl.node.maintenance.scrubber": {"ROWS_PAGE": _PAGE, "SLOT_CONCURRENCY": _SLOTS, "REMEMBER_S": (1,)},
     "impl.node.maintenance.tombstone_collector": {"PAGE": _PAGE, "COLLECT_CONCURRENCY": _AT_ONCE, "WATCHED_MAX": (8,)},
-    "impl.storage.blocks": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
-    "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
+    "impl.storage.parts": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
+    "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,), "PROMISED_BLOCK": (1, 8)},
     "impl.storage.sqlite.entries": {"HEAD_BYTES_MAX": (400,)},
     "impl.storage.files": {"PENDING_MAX": (1, 8)},
     "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOIN_CONCURRENCY, or a node refuses its own recovery
     "impl.storage.sqlite.rows": {"LONG_HEAD_BYTES": (200,)},
     "impl.storage.listing": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},
     "impl.storage.uses": {"RECENT_MAX": _PAGE, "UNUSED_MAX": (8,)},
-    "impl.storage.workers": {"PROMISED_BLOCK": (1, 8)},
     "impl.trace": {"BUFFER_BYTES_MAX": (1000,)},
 }
 """module -> constant -> the values that it may get."""
@@ -118,13 +117,13 @@ def draw_small(seed: int) -> dict[tuple[str, str], int]:
 def limits_of(scenario: Scenario, seed: int) -> AbstractContextManager[None]:
     """Within this context, all of the server's code in this process has the limits of this run."""
     scans = short_scans(seed) if len(scenario.keys) <= FEW_KEYS else []
-    return changed_limits(scans + (small_limits(seed) if scenario.cluster.limits == "small" else []))
+    return changed_limits((small_limits(seed) if scenario.cluster.limits == "small" else []) + scans)
 
 
 def short_scans(seed: int) -> list[Change]:
     """The change that makes scans short, in half of the seeds."""
     is_short = random.Random(f"{seed}/scans").choice((False, True))
-    return [(Queries, "scan_bytes_max", SHORT_SCAN_BYTES)] if is_short else []
+    return [(queries, "SCAN_BYTES_MAX", SHORT_SCAN_BYTES)] if is_short else []
 
 
 def small_limits(seed: int, package: str = "impl.") -> list[Change]:

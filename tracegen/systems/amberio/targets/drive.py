@@ -20,9 +20,10 @@ from impl.protocol.change import Change, Condition, apply
 from impl.protocol.events import Operation
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.proposer import ReadTally, Tally, may_claim, propose
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.trace import NoTrace
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.backends.sim.vfs import SimDisk
@@ -106,14 +107,15 @@ class _Walk:
         self._group = group
         self._disks = disks
         self._root = root
-        self._dead: list[RegisterStore] = []
+        self._dead: list[Store] = []
         self._stores = {node: self._open(node) for node in group.nodes}
         self._replies: dict[str, dict[str, State]] = {node: {} for node in group.nodes}
         self._proposed: dict[Ballot, tuple[Head | None, Ballot]] = {}
         self._reports: dict[int, dict[tuple[str, Ballot], State]] = {}
 
-    def _open(self, node: str) -> RegisterStore:
-        store = RegisterStore(Sqlite(self._root / node, vfs=self._disks[node].vfs), 64 * 1024)
+    def _open(self, node: str) -> Store:
+        options = StoreOptions(node, 64 * 1024)
+        store = Store([DataDisk(Sqlite(self._root / node, vfs=self._disks[node].vfs), options)], options)
         store.start(asyncio.get_running_loop(), NoTrace())
         return store
 
@@ -171,13 +173,13 @@ class _Walk:
         await self._step(replica, decide, taken=True)
 
     async def _step(self, replica: str, decide: "partial[Step]", taken: bool) -> Committed:
-        committed = await self._stores[replica].apply(PATH, 0, decide)
+        committed = await self._stores[replica].registers.apply(PATH, 0, decide)
         if committed.taken != taken:
             raise Mismatch(f"the spec says {'taken' if taken else 'refused'}, the acceptor the opposite")
         return committed
 
     async def _claim(self, node: str, following: Ballot, change: Change) -> None:
-        if not may_claim(node, self._group, await self._stores[node].read(PATH)):
+        if not may_claim(node, self._group, await self._stores[node].registers.read(PATH)):
             raise Mismatch("the spec claims, the proposer may not")
         ballot, result = Ballot(0, node), apply(change, None)
         decide = partial(
@@ -219,7 +221,7 @@ class _Walk:
         self._replies[node] = {}
 
     async def _report(self, replica: str, read: int) -> None:
-        register = await self._stores[replica].read(PATH)
+        register = await self._stores[replica].registers.read(PATH)
         state = State(register.promised, register.accepted, register.head)
         self._reports.setdefault(read, {})[replica, register.accepted] = state
 
@@ -234,7 +236,7 @@ class _Walk:
         """Raises Mismatch unless the durable state of every replica equals the spec's."""
         for node, (promised, accepted, flat) in zip(self._group.nodes, after, strict=True):
             expected = (_ballot(promised), _ballot(accepted), flat)
-            register = await self._stores[node].read(PATH)
+            register = await self._stores[node].registers.read(PATH)
             seen = (register.promised, register.accepted, _flat(register))
             if seen != expected:
                 raise Mismatch(f"{node} has {seen}, the spec says {expected}")

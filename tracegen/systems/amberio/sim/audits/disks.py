@@ -29,7 +29,7 @@ from impl.model import (
 )
 from impl.protocol.placement import Table
 from impl.storage.engine import Engine, Scan
-from impl.storage.walks import check_page
+from impl.storage.queries import check_page
 from tracegen.backends.sim.vfs import SimDisk, is_intact
 from tracegen.systems.amberio.forgetting import forgotten
 from tracegen.systems.amberio.sim.audits import stripes

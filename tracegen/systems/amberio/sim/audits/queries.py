@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from impl.errors import AmberioError
 from impl.model import NOTHING_AFTER, Ballot, Head, Register, Rows, Unshipped, present
-from impl.storage.interface import Store
-from impl.storage.packed import unpacked
-from impl.storage.slotlets import path_hash
+from impl.storage.digests import path_hash
+from impl.storage.listing import unpacked
+from impl.storage.store import Store
 from impl.summary import summary_of
 from tracegen.systems.amberio.sim.inside import Row
 from tracegen.systems.amberio.sim.node import SimNode
@@ -86,7 +86,7 @@ class QueryAudit:
 
     async def fresh_deletions(self) -> dict[str, Ballot]:
         """The deletions that the store does not know to be on a write quorum."""
-        return dict(await self._short_pages(self._store.fresh_deletions))
+        return dict(await self._short_pages(self._store.queries.fresh_deletions))
 
     async def all(self, fresh: Mapping[str, Ballot]) -> AsyncIterator[Answered]:
         """Every kind of query."""
@@ -124,9 +124,13 @@ class QueryAudit:
     async def _scan(self, prefix: str, scan: Scan) -> list[Rows]:
         async def page(after: str | None) -> tuple[list[Rows], str | None]:
             if scan.is_abridged:
-                rows = unpacked(await self._store.scan_objects(prefix, after, self._limit, with_heads=scan.heads))
+                rows = unpacked(
+                    await self._store.queries.scan_objects(prefix, after, self._limit, with_heads=scan.heads)
+                )
             else:
-                rows = await self._store.scan(prefix, after, self._limit, scan.older, scan.tombstones, scan.heads)
+                rows = await self._store.queries.scan(
+                    prefix, after, self._limit, scan.older, scan.tombstones, scan.heads
+                )
             return [rows], rows.end if rows.has_more else None
 
         return await self._pages(page, None)
@@ -134,7 +138,7 @@ class QueryAudit:
     async def lookups(self) -> AsyncIterator[Answered]:
         """The other queries whose answers say that a path which they lack has no row."""
         store, rows, paths = self._store, self._rows, self._some_paths()
-        page = await store.at(paths)
+        page = await store.queries.at(paths)
         found = sorted(page.registers, key=lambda row: row[0])
         wanted = [
             (path, replace(each, head=None) if each.is_tombstone else each)
@@ -143,16 +147,16 @@ class QueryAudit:
         ]
         yield f"what is at {paths}", _heads(found, Scan(older=True)), _heads(wanted, Scan(older=True), is_stored=True)
         slots = self._some_slots()
-        known = await self._pages(lambda after: store.known_page(slots, after, self._limit), None)
+        known = await self._pages(lambda after: store.queries.known_page(slots, after, self._limit), None)
         yield f"the paths of slots {slots}", known, [path for path in rows if self._slots[path] in slots]
         for slot in sorted(slots)[:1]:
             heads = [(path, head) for path in rows if self._slots[path] == slot and (head := present(rows[path].head))]
             groups = sorted(Counter(path_hash(path)[:1] for path, _ in heads).items())
-            slotlets = await store.slotlets(slot, 1)
+            slotlets = await store.queries.slotlets(slot, 1)
             yield f"the groups of slot {slot}", [(each.prefix, each.objects) for each in slotlets], groups
             digits = [digit for digit, _ in groups[::2]]
             in_groups = [(path, replace(head, body=None)) for path, head in heads if path_hash(path)[:1] in digits]
-            yield f"the heads of some groups of slot {slot}", await store.heads(slot, digits), in_groups
+            yield f"the heads of some groups of slot {slot}", await store.queries.heads(slot, digits), in_groups
 
     def _some_paths(self) -> list[str]:
         return [ABSENT, *self._rng.sample(sorted(self._rows), min(len(self._rows), 2 * self._limit))]
@@ -166,7 +170,7 @@ class QueryAudit:
             ballots = [(path, rows.get(path, Register()).accepted) for path in paths]
             asked = [(path, Ballot(ballot.round + more, ballot.node)) for path, ballot in ballots]
             lacking = sorted(path for path, ballot in asked if self._deleted.get(path) != ballot)
-            yield f"which of the deletions {asked} it lacks", sorted(await store.lacking(asked)), lacking
+            yield f"which of the deletions {asked} it lacks", sorted(await store.queries.lacking(asked)), lacking
 
     async def _walks(self) -> AsyncIterator[Answered]:
         store, rows, limit = self._store, self._rows, self._limit
@@ -174,19 +178,19 @@ class QueryAudit:
         in_slots = [path for path in rows if self._slots[path] in slots]
 
         async def accepted(after: str | None) -> tuple[list[tuple[str, Ballot]], str | None]:
-            page = await store.accepted_page(slots, after, limit)
+            page = await store.queries.accepted_page(slots, after, limit)
             return page.ballots, page.next_after
 
         async def tombstones(after: str) -> tuple[list[str], str | None]:
-            page = await store.tombstones(after, limit)
+            page = await store.queries.tombstones(after, limit)
             return sorted(row.path for row in page.intact), page.next_after
 
         async def checked(after: str) -> tuple[list[str], str | None]:
-            page = await store.check_page(after, limit)
+            page = await store.queries.check_page(after, limit)
             return [row.path for row in page.intact], page.next_after
 
         async def with_parts(after: str) -> tuple[list[str], str | None]:
-            page = await store.registers_with_parts(after, limit)
+            page = await store.queries.registers_with_parts(after, limit)
             return [path for path, *_ in page.registers], page.next_after
 
         ballots = [(path, rows[path].accepted) for path in in_slots if rows[path].accepted]
@@ -200,20 +204,20 @@ class QueryAudit:
         store, rows = self._store, self._rows.items()
 
         async def unshipped(after: tuple[int, str]) -> tuple[list[Unshipped], tuple[int, str] | None]:
-            page = await store.unshipped(after, self._limit)
+            page = await store.queries.unshipped(after, self._limit)
             return page, (page[-1].since_ms, page[-1].path) if page else None
 
         waiting = [
             Unshipped(each.head.updated_at_ms, path, self._slots[path], each.head.size_bytes)
             for path, each in rows
-            if each.head and each.waits_for_archive(store.backlog._is_tiered(path))
+            if each.head and each.waits_for_archive(store.registers.backlog._is_tiered(path))
         ]
         waiting.sort(key=lambda each: each.since_ms)
         yield "what waits for the archive", await self._pages(unshipped, NOTHING_AFTER), waiting
         unfinalized = [(path, each.archived) for path, each in rows if each.archived and not each.is_finalized]
-        yield "what is not finalized", await self._short_pages(store.unfinalized), unfinalized
+        yield "what is not finalized", await self._short_pages(store.queries.unfinalized), unfinalized
         refused = [(path, each.quarantined) for path, each in rows if each.quarantined]
-        yield "what is set aside", await self._short_pages(store.quarantined), refused
+        yield "what is set aside", await self._short_pages(store.queries.quarantined), refused
 
     async def _short_pages(self, ask: Callable[[str, int], Awaitable[ByPath[Item]]]) -> ByPath[Item]:
         """For queries that end with a page that is not full."""

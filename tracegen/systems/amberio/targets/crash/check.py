@@ -13,7 +13,7 @@ from impl.storage.layout import Layout
 from impl.storage.sqlite import migrate
 from tracegen.systems.amberio.targets.crash.archive import faults_after_crash
 from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
-from tracegen.systems.amberio.targets.crash.workload import ARCHIVE, CONFIGURATION, FORGOTTEN, PATHS, Store
+from tracegen.systems.amberio.targets.crash.workload import ARCHIVE, CONFIGURATION, FORGOTTEN, PATHS, NodeStorage
 
 
 async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:
@@ -24,32 +24,32 @@ async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> 
     if configuration != CONFIGURATION and (owed.is_configured or configuration is not None):
         return ["the cluster's configuration is not there, or not whole"]
     try:
-        store = Store(directory, engine)
+        storage = NodeStorage(directory, engine)
     except AmberioError as error:
         return [f"the store does not open: {error}"]
     try:
-        found = [fault async for fault in _faults(store, witness, owed)]
+        found = [fault async for fault in _faults(storage, witness, owed)]
         if witness.archived:
             found += [fault async for fault in faults_after_crash(directory.with_name(ARCHIVE), witness, owed)]
         return found
     except AmberioError as error:
         return [f"the store does not answer: {error}"]
     finally:
-        await store.close()
+        await storage.close()
 
 
-async def _faults(store: Store, witness: Witness, owed: Owed) -> AsyncIterator[str]:
-    if store.registers.incarnation <= owed.incarnation:
+async def _faults(storage: NodeStorage, witness: Witness, owed: Owed) -> AsyncIterator[str]:
+    if storage.store.records.incarnation <= owed.incarnation:
         yield f"start {owed.incarnation} of the node is counted a second time"
-    if (first := await store.registers.reserve_rounds(1)) <= owed.rounds:
+    if (first := await storage.store.records.reserve_rounds(1)) <= owed.rounds:
         yield f"round {first} is given out again, after {owed.rounds}"
-    listed = dict((await store.registers.scan("", None, 1000)).registers)
+    listed = dict((await storage.store.queries.scan("", None, 1000)).registers)
     if unknown := listed.keys() - {*PATHS, FORGOTTEN}:
         yield f"paths are there that nobody wrote: {unknown}"
     parts = dict(
-        zip(witness.parts, await asyncio.gather(*(_part(store, *part) for part in witness.parts)), strict=True)
+        zip(witness.parts, await asyncio.gather(*(_part(storage, *part) for part in witness.parts)), strict=True)
     )
-    for path, register in zip(PATHS, await asyncio.gather(*map(store.registers.read, PATHS)), strict=True):
+    for path, register in zip(PATHS, await asyncio.gather(*map(storage.store.registers.read, PATHS)), strict=True):
         if not witness.is_kept(path, register, owed):
             durable = witness.asked[path][owed.steps.get(path, 0)]
             yield f"{path!r} has {_describe(register)}, not {_describe(durable)} or later"
@@ -67,10 +67,10 @@ async def _faults(store: Store, witness: Witness, owed: Owed) -> AsyncIterator[s
             yield f"part {part[1][:8]} is served with other bytes"
 
 
-async def _part(store: Store, slot: int, digest: str) -> bytes | AmberioError | None:
+async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | AmberioError | None:
     """The bytes that the store serves for a part, or its error; None if the part does not exist."""
     try:
-        return await store.parts.get(slot, digest)
+        return await storage.parts.get(slot, digest)
     except NeverWritten:
         return None
     except AmberioError as error:

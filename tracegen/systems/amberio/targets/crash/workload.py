@@ -21,6 +21,7 @@ from impl.errors import AmberioError
 from impl.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.protocol.acceptor import Step, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engines import Opening, open_engine
 from impl.storage.layout import Layout, Lock
 from impl.storage.memory import Budget
@@ -28,7 +29,7 @@ from impl.storage.parts import PartStore
 from impl.storage.sqlite import migrate
 from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
 from impl.storage.steps import Decide
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.storage.uses import Part
 from impl.trace import NoTrace
 from tracegen.systems.amberio.targets.crash.archive import write_some
@@ -49,7 +50,7 @@ class _ShortLogs(RealDisk):
     log_pages_max = LOG_PAGES_MAX
 
 
-class Store:
+class NodeStorage:
     """What a node opens on a disk at each start: its registers and its parts."""
 
     def __init__(self, directory: Path, engine: str) -> None:
@@ -58,11 +59,12 @@ class Store:
         try:
             layout = Layout(directory)
             opening = Opening(_ShortLogs(), Budget(0))
-            self.registers = RegisterStore(open_engine(engine, directory, opening), CACHE_BYTES)
-            if not self.registers.is_initialised:
-                self.registers.initialise(1, ())
-            self.registers.begin()
-            self.registers.start(asyncio.get_running_loop(), NoTrace())
+            options = StoreOptions("n1", CACHE_BYTES)
+            self.store = Store([DataDisk(open_engine(engine, directory, opening), options)], options)
+            if not self.store.records.is_initialised:
+                self.store.records.initialise(1, ())
+            self.store.records.begin()
+            self.store.start(asyncio.get_running_loop(), NoTrace())
         except BaseException:
             self._lock.release()
             raise
@@ -70,7 +72,7 @@ class Store:
 
     async def close(self) -> None:
         await self.parts.close()
-        await self.registers.close()
+        await self.store.close()
         self._lock.release()
 
 
@@ -80,10 +82,10 @@ class Workload:
     def __init__(self, directory: Path, witness: Witness, rng: Random, engine: str) -> None:
         self._engine = engine
         self._directory = directory
-        self._open = partial(Store, directory, engine)
+        self._open = partial(NodeStorage, directory, engine)
         self._witness = witness
         self._rng = rng
-        self._store: Store
+        self._storage: NodeStorage
         self._round = 1
 
     async def run(self, steps: int) -> None:
@@ -99,17 +101,17 @@ class Workload:
             kinds += (self._forget, self._forget)
         for step in islice(cycle(self._rng.sample(kinds, len(kinds))), steps):
             await step()
-        await self._store.close()
+        await self._storage.close()
 
     def _start(self) -> None:
         DirectoryFile(self._directory).create(CONFIGURATION)
         self._witness.record_response(lambda owed: setattr(owed, "is_configured", True))
-        self._store = self._open()
-        incarnation = self._store.registers.incarnation
+        self._storage = self._open()
+        incarnation = self._storage.store.records.incarnation
         self._witness.record_response(lambda owed: setattr(owed, "incarnation", incarnation))
 
     async def _restart(self) -> None:
-        await self._store.close()
+        await self._storage.close()
         self._start()
 
     async def _fail(self) -> None:
@@ -119,10 +121,10 @@ class Workload:
         with suppress(AmberioError):
             await (self._write() if is_commit else self._store_body())
         self._witness.fail_sync(NEVER)
-        await self._store.close()
+        await self._storage.close()
         self._start()
         for path in PATHS:
-            self._witness.reads(path, await self._store.registers.read(path))
+            self._witness.reads(path, await self._storage.store.registers.read(path))
 
     async def _fail_to_name(self, *, restarts: bool) -> None:
         """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
@@ -152,7 +154,7 @@ class Workload:
     async def _forget(self) -> None:
         """A register comes and goes, each time up to a checkpoint. Nothing is owed of it, but a store that opens."""
         for step in (Step(Register(self._ballot()), True, None), Step(UNPROMISED, True, None, forgets=True)):
-            await self._store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
+            await self._storage.store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
             await self._restart()
 
     async def _store_body(self) -> None:
@@ -164,7 +166,7 @@ class Workload:
         await self._take(path, self._accept(path, None, parts))
 
     async def _put(self, part: Part) -> None:
-        await self._store.parts.put(*part, [self._witness.parts[part]])
+        await self._storage.parts.put(*part, [self._witness.parts[part]])
         self._witness.record_response(lambda owed: owed.parts.add(part))
 
     async def _discard(self) -> None:
@@ -179,20 +181,20 @@ class Workload:
         if unused:
             part = unused[0]
             self._witness.record_response(lambda owed: owed.parts.discard(part))
-            self._store.parts.uses.seen(set(), {part}, 0.0)
-            await self._store.parts.discard(*part)
+            self._storage.parts.uses.seen(set(), {part}, 0.0)
+            await self._storage.parts.discard(*part)
 
     async def _archive(self) -> None:
         await write_some(self._directory.with_name(ARCHIVE), self._witness, self._rng)
 
     async def _reserve(self) -> None:
-        last = await self._store.registers.reserve_rounds(10) + 9
+        last = await self._storage.store.records.reserve_rounds(10) + 9
         self._witness.record_response(lambda owed: setattr(owed, "rounds", last))
 
     async def _take(self, path: str, decide: Decide) -> None:
         register = decide(self._witness.last_asked(path)).register
         step = self._witness.asks(path, register)
-        await self._store.registers.apply(path, slot_of(path), decide)
+        await self._storage.store.registers.apply(path, slot_of(path), decide)
         self._witness.answered(path, step)
 
     def _accept(self, path: str, body: bytes | None, parts: list[Part] | None = None) -> Decide:

@@ -160,7 +160,7 @@ async def founders_are_replaced(site: Site) -> None:
     await site.stop("n6")
     site.cluster.numbered_disks("n6")[1].put_back()
     await site.start("n6")
-    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.disk_generation > 1, True)
+    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.records.disk_generation > 1, True)
 
 
 async def write_quorum_is_raised(site: Site) -> None:

@@ -42,17 +42,17 @@ async def audit(process: Process, cache_bytes: int, rng: random.Random) -> None:
     _audit_floors(process)
     _audit_memory(process)
     await _audit_health(process)
-    if is_whole and not process.each[process.serving[0]].is_only_copy:
-        last = {store.disk: len(process.trace.durable[store.disk]) for store in process.each.values()}
+    if is_whole and not process.each[process.serving[0]]._options.is_only_copy():
+        last = {store.number: len(process.trace.durable[store.number]) for store in process.each.values()}
         model.expect_equal(
-            "the last events that a scan includes", dict((await process.store.scan("", None, 1)).as_of), last
+            "the last events that a scan includes", dict((await process.store.queries.scan("", None, 1)).as_of), last
         )
     model.counts["audits"] += 1
 
 
 async def audit_beside_rot(process: Process, rng: random.Random) -> None:
     """A page that lacks a path says that there is none, so it is complete or refused. The only copy lists the rest."""
-    model, is_only_copy = process.model, process.each[process.serving[0]].is_only_copy
+    model, is_only_copy = process.model, process.each[process.serving[0]]._options.is_only_copy()
     queries = _queries(process, model.rows, rng)
     fresh = await queries.fresh_deletions()
     for responses in (queries.scans(fresh, model.corrupt if is_only_copy else ()), queries.lookups()):
@@ -62,7 +62,7 @@ async def audit_beside_rot(process: Process, rng: random.Random) -> None:
         except NotReady as error:
             process.explain(error)
     if is_only_copy:
-        await process.store.scan("", None, len(PATHS))
+        await process.store.queries.scan("", None, len(PATHS))
 
 
 def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
@@ -88,23 +88,24 @@ def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int)
         )
         for slot in range(model.total_slots)
     }
-    model.expect_equal("the digests of slots", store.digests.all(), {slot: at for slot, at in digests.items() if at})
+    model.expect_equal(
+        "the digests of slots", store.registers.digests.all(), {slot: at for slot, at in digests.items() if at}
+    )
     heads = [row.head for path, row in model.rows.items() if row.waits_for_archive(path.startswith(TIERED))]
     refused = sum(row.quarantined is not None for row in model.rows.values())
     owed = len(heads), sum(head.size_bytes for head in heads if head), refused
-    backlog = store.backlog
+    backlog = store.registers.backlog
     if not process.failing:  # a corrupt row on a disk that fails may never be counted again
         model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), owed)
     model.expect(backlog.grew.is_set() or not heads, "registers wait for the archive, and the shipper is not woken")
-    model.expect(not any(map(store.is_changing, PATHS)), "a register is changing in a store at rest")
-    for directory in process.serving:
-        each = process.each[directory]
-        model.expect_equal("what is queued at rest", each.queued, (0, 0))
-        cached = [row for path in PATHS if (row := each.cached(path)) is not None]
-        least_bytes = sum(len(row.head.body or b"") for row in cached if row.head)
-        entries, size_bytes = each.cache_size
-        is_right = least_bytes <= size_bytes and (size_bytes <= cache_bytes or entries == 1) and entries == len(cached)
-        model.expect(is_right, f"the cache counts {entries} entries of {size_bytes} bytes, and may have {cache_bytes}")
+    model.expect(not any(map(store.registers.is_changing, PATHS)), "a register is changing in a store at rest")
+    model.expect_equal("what is queued when idle", store.registers.queued, (0, 0))
+    cache = store.registers._cache
+    cached = [row for path in PATHS if (row := cache.get(path)) is not None]
+    least_bytes = sum(len(row.head.body or b"") for row in cached if row.head)
+    entries, size_bytes = cache.size
+    is_right = least_bytes <= size_bytes and (size_bytes <= cache_bytes or entries == 1) and entries == len(cached)
+    model.expect(is_right, f"the cache counts {entries} entries of {size_bytes} bytes, and may have {cache_bytes}")
 
 
 def _audit_memory(process: Process) -> None:
@@ -122,10 +123,10 @@ def _audit_floors(process: Process) -> None:
     model = process.model
     slots = [slot for slot, directory in enumerate(process.directories) if directory in process.serving]
     model.expect_equal(
-        "the slots that are behind", process.store.behind.intersection(slots), model.behind.intersection(slots)
+        "the slots that are behind", process.store.disks.behind.intersection(slots), model.behind.intersection(slots)
     )
     for slot in slots:
-        floor = Floor.of(dict(process.store.floors([slot])).get(slot, Register()))
+        floor = Floor.of(dict(process.store.registers.floors([slot])).get(slot, Register()))
         least, most = model.least_floors[slot], model.most_floors[slot]
         model.expect(floor.covers(least) and most.covers(floor), f"slot {slot} has {floor}, not from {least} to {most}")
 
@@ -134,16 +135,18 @@ async def _audit_health(process: Process) -> None:
     model, store = process.model, process.store
     out = process.each.keys() - set(process.serving)
     model.expect(out <= process.failing, "a disk is out of service that no fault has struck")
-    model.expect(not store.failed.is_set(), "the store has given up, though a disk is in service")
+    model.expect(not store.disks.failed.is_set(), "the store has given up, though a disk is in service")
     for path in PATHS:
         is_out = process.directory_of(path) in out
-        model.expect_equal("whether a slot is served", store.is_serving(model.slot_of(path)), not is_out)
+        model.expect_equal("whether a slot is served", store.disks.is_serving(model.slot_of(path)), not is_out)
         if is_out:
-            model.expect(store.cached(path) is None, f"{path!r} is served from the cache of a failed disk")
-            await expect_refused(process, store.read(path), f"a read of {path!r}")
+            model.expect(store.registers.cached(path) is None, f"{path!r} is served from the cache of a failed disk")
+            await expect_refused(process, store.registers.read(path), f"a read of {path!r}")
     if out:
-        await expect_refused(process, store.scan("", None, len(PATHS)), "a scan")
-        await expect_refused(process, store.known_page(range(model.total_slots), None, len(PATHS)), "a page of paths")
+        await expect_refused(process, store.queries.scan("", None, len(PATHS)), "a scan")
+        await expect_refused(
+            process, store.queries.known_page(range(model.total_slots), None, len(PATHS)), "a page of paths"
+        )
 
 
 async def expect_refused(process: Process, call: Awaitable[object], what: str) -> None:

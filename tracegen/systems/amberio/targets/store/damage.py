@@ -115,7 +115,7 @@ def _quarantined(machine: Machine, model: Model, setup: Setup) -> None:
     kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
     model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
     with ExitStack() as undo:
-        is_empty = not machine.open(setup, Budget(0), undo)[directory].claim().is_used
+        is_empty = not machine.open(setup, Budget(0), undo)[directory].label.is_used
         model.expect(is_empty, "a disk is not empty after its data was set aside")
     model.counts["damaged disks"] += 1
 

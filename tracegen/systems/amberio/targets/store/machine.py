@@ -11,16 +11,14 @@ from typing import Final
 
 from impl.environment import Disk
 from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
-from impl.protocol.marks import first_mark
-from impl.storage.disk_generations import FIRST, next_incarnation
-from impl.storage.disks import join
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Batch, DiskState, Engine
 from impl.storage.engines import Opening, open_engine
-from impl.storage.interface import Store
-from impl.storage.membership import Configured
 from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.records import FIRST, next_incarnation
 from impl.storage.reserve import Reserve, Room
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
+from impl.storage.watermarks import first_watermark
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import SimSpace
@@ -52,7 +50,7 @@ class Process:
     """A started store. `directories` has that of each slot; the sets have the disks that a fault has struck."""
 
     store: Store
-    each: dict[Path, RegisterStore]
+    each: dict[Path, DataDisk]
     directories: Sequence[Path]
     trace: Trace
     room: Room
@@ -65,7 +63,7 @@ class Process:
 
     @property
     def serving(self) -> list[Path]:
-        return [directory for directory, store in self.each.items() if self.store.health[store.disk]]
+        return [directory for directory, disk in self.each.items() if not disk.is_failed]
 
     def directory_of(self, path: str) -> Path:
         return self.directories[self.model.slot_of(path)]
@@ -143,35 +141,43 @@ class Machine:
         weights = list(self.setup.weights.items())
         self.setup = Setup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
 
-    def open(self, setup: Setup, budget: Budget, undo: ExitStack) -> dict[Path, RegisterStore]:
-        """The store of each disk; `undo` abandons them. Raises AmberioError."""
+    def open(
+        self, setup: Setup, budget: Budget, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
+    ) -> dict[Path, DataDisk]:
+        """Open each disk; `undo` abandons them. Raises AmberioError."""
         each = {}
-        for directory in setup.weights:
+        for directory, weight in setup.weights.items():
             engine = open_engine(setup.engine, directory, Opening(self.disks[directory], budget))
-            each[directory] = RegisterStore(
-                engine, self.cache_bytes, is_tiered=lambda path: path.startswith(TIERED), slot_of=self._model.slot_of
-            )
-            each[directory].is_only_copy = self.is_only_copy
+            each[directory] = DataDisk(engine, self._options(setup), weight, reserves.get(directory))
             undo.callback(each[directory].abandon)
         return each
 
-    def join(self, setup: Setup, each: Mapping[Path, RegisterStore]) -> tuple[Store, Sequence[Path]]:
-        configured = [Configured(directory, weight) for directory, weight in setup.weights.items()]
-        return join(setup.node_id, configured, list(each.values()), self._model.total_slots)
+    def join(self, setup: Setup, each: Mapping[Path, DataDisk]) -> Store:
+        return Store(list(each.values()), self._options(setup))
+
+    def _options(self, setup: Setup) -> StoreOptions:
+        return StoreOptions(
+            setup.node_id,
+            self.cache_bytes,
+            self._model.total_slots,
+            is_tiered=lambda path: path.startswith(TIERED),
+            is_only_copy=lambda: self.is_only_copy,
+        )
 
     def restore(self) -> None:
         """Declare the disks restored, as `--restored` does."""
         with ExitStack() as undo:
-            store, _ = self.join(self.setup, self.open(self.setup, Budget(0), undo))
-            self._disk_generation = self._restored = store.disk_generation + 1
-            store.be_restored(self._disk_generation)
+            store = self.join(self.setup, self.open(self.setup, Budget(0), undo))
+            self._disk_generation = self._restored = store.records.disk_generation + 1
+            store.records.record_restore(self._disk_generation)
             self._model.expect(
-                store.is_restored and store.disk_generation == self._disk_generation, "a restore does not begin a life"
+                store.records.is_restored and store.records.disk_generation == self._disk_generation,
+                "a restore does not begin a life",
             )
         for node in OTHERS:
             self._model.numbers.forget(("disk_generation", node))
             self._model.numbers.forget(("mark", node))
-        self._model.numbers.acknowledge(self.setup.weights, "mark", first_mark(self._disk_generation))
+        self._model.numbers.acknowledge(self.setup.weights, "mark", first_watermark(self._disk_generation))
 
     async def start(self, commits_max: int | None = None) -> Process:
         """Raises AmberioError; Killed if the start needs more commits than this."""
@@ -184,59 +190,58 @@ class Machine:
         with ExitStack() as undo:
             for reserve in reserves.values():
                 reserve.use()
-            each = self.open(self.setup, budget, undo)
-            with _killed_after(commits_max, [store.engine for store in each.values()]):
-                store, directories = self.join(self.setup, each)
+            each = self.open(self.setup, budget, undo, reserves)
+            with _killed_after(commits_max, [disk.engine for disk in each.values()]):
+                store = self.join(self.setup, each)
+                directories = store.disks.directories
                 self._begin_disk_generation(store, each, directories)
                 trace = self._begin_trace(store, each)
-            for directory, reserve in reserves.items():
-                each[directory].reserve = reserve
             store.start(asyncio.get_running_loop(), trace)
             undo.pop_all()
         self._check_start(store, directories)
-        room = Room({each[directory].disk: reserve for directory, reserve in reserves.items()})
+        room = Room({each[directory].number: reserve for directory, reserve in reserves.items()})
         await room.look()
         disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)
         full = {directory for directory in each if self.disks[directory].free_bytes is not None}
         return Process(store, each, directories, trace, room, budget, bodies, self._model, self._may_shed, full)
 
-    def _begin_disk_generation(
-        self, store: Store, each: Mapping[Path, RegisterStore], directories: Sequence[Path]
-    ) -> None:
-        if store.is_initialised:
+    def _begin_disk_generation(self, store: Store, each: Mapping[Path, DataDisk], directories: Sequence[Path]) -> None:
+        if store.records.is_initialised:
             return
-        lost = [slot for slot in range(len(directories)) if store.is_lost(slot)]
+        lost = [slot for slot in range(len(directories)) if store.records.is_lost(slot)]
         if not self._traces:
             self._disk_generation, lost = FIRST, []
         else:
             self._model.expect(self._empty, "the store has forgotten its life")
             self._disk_generation += 1
-        empty = [directory for directory, its in each.items() if not its.is_initialised]
-        store.initialise(self._disk_generation, lost)
-        self._model.numbers.acknowledge(empty, "mark", first_mark(self._disk_generation))
+        empty = [directory for directory, its in each.items() if not its.disk_generation]
+        store.records.initialise(self._disk_generation, lost)
+        self._model.numbers.acknowledge(empty, "mark", first_watermark(self._disk_generation))
 
-    def _begin_trace(self, store: Store, each: Mapping[Path, RegisterStore]) -> Trace:
-        kept = {its.disk for directory, its in each.items() if directory in self._slots}
-        last, left = self._traces.get(store.counted), dict(store.events_left())
+    def _begin_trace(self, store: Store, each: Mapping[Path, DataDisk]) -> Trace:
+        kept = {its.number for directory, its in each.items() if directory in self._slots}
+        last, left = self._traces.get(store.records.last_incarnation), dict(store.records.events_left())
         new = [event for disk in sorted(kept & left.keys()) if last for event in last.complete(disk, left[disk])]
         self._model.restart(new)
-        store.begin()
+        store.records.begin()
         self._model.in_doubt.clear()
         least = next_incarnation(max(self._traces, default=0) if kept else 0, self._disk_generation)
-        self._model.expect(store.incarnation >= least, f"a start has the number {store.incarnation}, below {least}")
-        self._traces[store.incarnation] = Trace(store, self._model)
-        return self._traces[store.incarnation]
+        self._model.expect(
+            store.records.incarnation >= least, f"a start has the number {store.records.incarnation}, below {least}"
+        )
+        self._traces[store.records.incarnation] = Trace(store, self._model)
+        return self._traces[store.records.incarnation]
 
     def _check_start(self, store: Store, directories: Sequence[Path]) -> None:
         slots = {at: [slot for slot, its in enumerate(directories) if its == at] for at in self.setup.weights}
         self._model.expect_equal("the slots of its disks", {at: slots[at] for at in self._slots}, self._slots)
         self._model.expect_equal(
             "its life",
-            (store.disk_generation, store.is_restored),
+            (store.records.disk_generation, store.records.is_restored),
             (self._disk_generation, self._disk_generation == self._restored),
         )
-        self._model.expect(store.is_initialised, "a disk does not know the life that the node has begun")
+        self._model.expect(store.records.is_initialised, "a disk does not know the life that the node has begun")
         self._slots, self._empty = slots, set()
 
 

@@ -1,33 +1,33 @@
-"""When the high-water marks of a store's disks must rise (impl/storage/marks.py), and when they must not."""
+"""When the high-water marks of a store's disks must rise (impl/storage/watermarks.py), and when they must not."""
 
 from collections import Counter
 from pathlib import Path
 
-from impl.storage.marks import known_marks
+from impl.storage.watermarks import known_watermarks
 from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
 
 
 class Marks:
-    """Implements `face.Rising`. `rises` counts those of each disk."""
+    """Implements `WatermarkSchedule`. `rises` counts those of each disk."""
 
     def __init__(self, process: Process) -> None:
         self.rises: Counter[Path] = Counter()
         self._process = process
         self._model = process.model
-        self._directories = {store.disk: directory for directory, store in process.each.items()}
+        self._directories = {store.number: directory for directory, store in process.each.items()}
         self._due: dict[Path, int] = {}
         self._unmarked: set[Path] = set()
-        process.store.raise_marks(self)
+        process.store.watermarks.follow(self)
 
     def fall_due(self) -> None:
         """Call it at rest."""
-        self._due = {self._directories[disk]: mark for disk, mark in self._process.store.marks.items()}
+        self._due = {self._directories[disk]: mark for disk, mark in self._process.store.watermarks.own.items()}
 
     def is_due(self, disk: int) -> bool:
         return self._directories[disk] in self._due
 
     def has_risen(self, disk: int) -> None:
-        directory, mark = self._directories[disk], self._process.store.marks[disk]
+        directory, mark = self._directories[disk], self._process.store.watermarks.own[disk]
         self._model.expect(mark > self._due.pop(directory, 0), f"the mark of disk {disk} has not risen, as is reported")
         self._model.numbers.acknowledge([directory], "mark", mark)
         self._unmarked.discard(directory)
@@ -47,10 +47,10 @@ class Marks:
         for node in OTHERS:
             numbers.ask(("mark", node), known[f"{node}/1"])
         async with process.may_fail():
-            await process.store.keep_marks(known)
+            await process.store.watermarks.persist(known)
             for node in OTHERS:
                 numbers.acknowledge(process.serving, ("mark", node), known[f"{node}/1"])
-            process.expect_kept("the marks of others", lambda state: known_marks(state) == known)
+            process.expect_kept("the marks of others", lambda state: known_watermarks(state) == known)
             is_late = owed & self._due.keys() & set(process.serving)
             self._model.expect(not is_late, "the marks are kept, and one that was due after a commit has not risen")
 
@@ -60,18 +60,18 @@ class Marks:
         for _ in range(2):
             self.fall_due()
             await self.keep()
-            marks.append(dict(self._process.store.marks))
+            marks.append(dict(self._process.store.watermarks.own))
         self._model.expect_equal("the marks of idle disks", marks[1], marks[0])
 
     def audit(self) -> None:
         numbers, process = self._model.numbers, self._process
         for disk, directory in self._directories.items():
-            mark, least = process.store.marks[disk], numbers.least([directory], "mark")
+            mark, least = process.store.watermarks.own[disk], numbers.least([directory], "mark")
             self._model.expect(mark >= least, f"the mark of disk {disk} has fallen from {least} to {mark}")
             numbers.acknowledge([directory], "mark", mark)
         for node in OTHERS:
             mark, possible = (
-                process.store.known_marks.get(f"{node}/1", 0),
+                process.store.watermarks.known.get(f"{node}/1", 0),
                 numbers.possible(process.each, ("mark", node)),
             )
             self._model.expect(mark in possible, f"it knows the mark {mark} of {node}, and not one in {possible}")

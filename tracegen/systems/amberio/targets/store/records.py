@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from impl.errors import AmberioError, InternalError
 from impl.model import NO_BALLOT, Register, vacant
 from impl.protocol import events
+from impl.storage.engine import ROUNDS
 from impl.storage.steps import encode_event
-from impl.storage.workers import ROUNDS
 from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
 from tracegen.systems.amberio.targets.store.model import PATHS
 from tracegen.systems.amberio.targets.store.registers import Registers
@@ -41,7 +41,7 @@ class Records:
     async def raise_floors(self) -> None:
         floors, before = self._floors(range(self._model.total_slots)), list(self._registers.pending)
         async with self._process.may_fail():
-            await self._store.raise_floors(floors)
+            await self._store.registers.raise_floors(floors)
             self._model.raise_floors(floors)
             self._registers.expect_answered([job for job in before if self._is_beside(job.directory, floors)], "a rise")
 
@@ -60,7 +60,7 @@ class Records:
         self._catching_up |= floors.keys()
         failure: AmberioError | None = None
         try:
-            await self._store.caught_up(floors, back)
+            await self._store.registers.caught_up(floors, back)
         except AmberioError as error:
             self._process.explain(failure := error)
         self._catching_up -= floors.keys()
@@ -72,7 +72,7 @@ class Records:
     async def remember(self) -> None:
         value = self._model.numbers.asked[COUNTER] + 1
         async with self._keeping(COUNTER, value):
-            await self._store.remember(COUNTER, value)
+            await self._store.records.set_counter(COUNTER, value)
             self._process.expect_kept("a counter", lambda state: state.number(COUNTER) == value)
 
     async def learn(self) -> None:
@@ -80,14 +80,14 @@ class Records:
         node = self._rng.choice(OTHERS)
         disk_generation = self._rng.randint(1, self._model.numbers.asked["disk_generation", node] + 2)
         async with self._keeping(("disk_generation", node), disk_generation):
-            await self._store.learn(node, disk_generation)
+            await self._store.records.learn(node, disk_generation)
             self._process.expect_kept("a life", lambda state: state.disk_generations.get(node, 0) >= disk_generation)
 
     async def import_part(self) -> None:
         imported = self._rng.choice(IMPORTED)
         self._model.numbers.ask(imported, 1)
         async with self._process.may_fail(imported[0]):
-            await self._store.keep_imported_part(*imported, digest_of(imported))
+            await self._store.queries.keep_imported_part(*imported, digest_of(imported))
             self._model.numbers.acknowledge([self._process.directory_of(imported[0])], imported, 1)
 
     async def reserve_rounds(self) -> None:
@@ -95,7 +95,7 @@ class Records:
         numbers, process, count = self._model.numbers, self._process, self._rng.randint(1, 3)
         least = numbers.least(process.each, "rounds")
         try:
-            first = await self._store.reserve_rounds(count)
+            first = await self._store.records.reserve_rounds(count)
         except AmberioError as error:
             process.explain(error)
             self._model.expect(process.each.keys() <= process.full | process.failing, "a sound disk gives no rounds")
@@ -118,17 +118,19 @@ class Records:
         model.perhaps_agreed.update(agreed)
         intact = [each for each in agreed if each[0] not in model.corrupt]
         async with self._process.may_fail():
-            await self._store.agree_on_deletions(agreed)
+            await self._store.queries.agree_on_deletions(agreed)
             model.agreed.update(each for each in intact if self._process.directory_of(each[0]) in self._process.serving)
 
     async def audit(self) -> None:
         """Call it at rest."""
         store, model, serving = self._store, self._model, self._process.serving
-        found: dict[Hashable, int] = {("disk_generation", node): store.disk_generations.get(node, 0) for node in OTHERS}
-        found[COUNTER] = await store.recall(COUNTER)
+        found: dict[Hashable, int] = {
+            ("disk_generation", node): store.records.disk_generations.get(node, 0) for node in OTHERS
+        }
+        found[COUNTER] = await store.records.counter(COUNTER)
         kept = []
         for imported in (each for each in IMPORTED if self._process.directory_of(each[0]) in serving):
-            digest = await store.imported_part(*imported)
+            digest = await store.queries.imported_part(*imported)
             model.expect(digest in (None, digest_of(imported)), f"the imported part {imported} has another's digest")
             found[imported] = int(digest is not None)
             kept += [(imported[0], digest)] if digest else []
@@ -137,7 +139,7 @@ class Records:
             model.expect(value in possible, f"it has {value} for {key}, which is not in {possible}")
         asked = [digest for _, digest in kept[::2]]
         model.expect_equal(
-            "the imported parts among some", sorted(await store.imported_among(asked)), sorted(kept[::2])
+            "the imported parts among some", sorted(await store.queries.imported_among(asked)), sorted(kept[::2])
         )
 
     @asynccontextmanager

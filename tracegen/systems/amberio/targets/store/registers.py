@@ -27,7 +27,7 @@ class Registers:
         self._marks = marks
         self._rng = rng
         self._busy = rng.sample(PATHS, 3)
-        self._store.report_lost(self.reported.add)
+        self._store.registers.report_lost(self.reported.add)
 
     def draw_path(self) -> str:
         """Half of all calls are about a few paths, so that they overlap."""
@@ -55,7 +55,9 @@ class Registers:
             answered.set_result(None if isinstance(answer, Committed) else answer)
 
         recover = partial(self._recover, job, kind) if recovers else None
-        self._store.apply_then(path, self._model.slot_of(path), partial(self._decide, job, kind), done, recover)
+        self._store.registers.apply_then(
+            path, self._model.slot_of(path), partial(self._decide, job, kind), done, recover
+        )
         return answered
 
     async def step(self) -> None:
@@ -74,7 +76,7 @@ class Registers:
         path = self.draw_path()
         async with self._process.may_fail(path):
             try:
-                await self._store.apply(path, self._model.slot_of(path), decide)
+                await self._store.registers.apply(path, self._model.slot_of(path), decide)
             except InvalidArgument:
                 return
             self._model.found.append(f"a step of {path!r} succeeds without a decision")
@@ -83,11 +85,11 @@ class Registers:
         """A read gets a state that was the newest durable one at some time during the call."""
         path, model = path or self.draw_path(), self._model
         first, least = len(model.history[path]) - 1, model.path_floors[path]
-        if (cached := self._store.cached(path)) is not None:
+        if (cached := self._store.registers.cached(path)) is not None:
             is_right = model.is_state(path, cached, model.history[path][-1:], least)
             model.expect(is_right, f"{path!r} is cached as {cached!s:.200}")
         async with self._process.may_fail(path):
-            seen = await self._store.read(path)
+            seen = await self._store.registers.read(path)
             is_right = model.is_state(path, seen, model.history[path][first:], least)
             model.expect(is_right, f"{path!r} is read as {seen!s:.200}, after {model.history[path][first]!s:.200}")
             model.expect(path in self._process.trace.touched, f"a read of {path!r} is not noted in the trace")
@@ -96,7 +98,7 @@ class Registers:
     async def await_steps(self) -> None:
         before = list(self.pending)
         async with self._process.may_fail():
-            await self._store.await_steps()
+            await self._store.registers.await_steps()
             self.expect_answered(before, "await_steps")
 
     def expect_answered(self, jobs: list[Job], call: str) -> None:

@@ -71,8 +71,8 @@ class Session:
             self._marks.fall_due()
         await self._rng.choice(rounds)()
         if not self.process.serving:
-            self._model.expect(self.process.store.failed.is_set(), "no disk is in service, and the store goes on")
-            await expect_refused(self.process, self.process.store.read(PATHS[0]), "a read")
+            self._model.expect(self.process.store.disks.failed.is_set(), "no disk is in service, and the store goes on")
+            await expect_refused(self.process, self.process.store.registers.read(PATHS[0]), "a read")
             return False
         await self._audit()
         return not self.process.failing
@@ -142,7 +142,7 @@ class Session:
         for directory in process.each:
             self.leave_free_space(directory, 0)
         await process.room.look()
-        self._model.expect_equal("the full disks", process.room.full, set(process.store.health))
+        self._model.expect_equal("the full disks", process.room.full, set(process.store.disks.health))
         for _ in range(DELETES):
             puts = [self._registers.begin(path, "put") for path in self._rng.choices(PATHS, k=2)]
             path = self._rng.choice([path for path, rows in self._model.history.items() if rows == [None]] or PATHS)
@@ -169,7 +169,7 @@ class Session:
 
     async def _make_room(self) -> None:
         process = self.process
-        await process.store.await_steps()
+        await process.store.registers.await_steps()
         process.budget.take(-self._ballast_bytes)
         self._ballast_bytes = 0
         for directory in process.full:
@@ -215,7 +215,7 @@ class Session:
     async def _walk_beside_rot(self) -> None:
         """Whichever walk meets a corrupt row has it written again, or reported."""
         store = self.process.store
-        walk = self._rng.choice((store.registers_with_parts, store.tombstones))
+        walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
         met = {row.path for row in (await walk("", len(PATHS))).corrupt}
         await asyncio.sleep(ROUND_S)
         left = met.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
@@ -228,15 +228,15 @@ class Session:
         if self._rng.random() < 0.5:
             await self.load()
         first = 0
-        while pages := await self.process.store.check_file(first, SCRUB_PAGES):
+        while pages := await self.process.store.queries.check_file(first, SCRUB_PAGES):
             first += pages
-        unread = [each.disk for each in self.process.each.values() if each.engine.check_file(first, 1)[0]]
+        unread = [each.number for each in self.process.each.values() if each.engine.check_file(first, 1)[0]]
         self._model.expect_equal("the disks with pages that a scrub has not reached", unread, [])
         self._model.has_corrupt_page = False
         after: str | None = ""
         while after is not None:
-            after = (await self.process.store.check_page(after, SCRUB_ROWS)).next_after
-            await self.process.store.await_steps()
+            after = (await self.process.store.queries.check_page(after, SCRUB_ROWS)).next_after
+            await self.process.store.registers.await_steps()
         for path in sorted(self._model.corrupt & self._registers.reported):
             await self._registers.begin(path, "put", recovers=True)
         self._model.expect(self._model.corrupt.isdisjoint(self._registers.reported), "a lost row cannot be recovered")

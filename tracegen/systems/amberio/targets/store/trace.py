@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from impl.model import Register
 from impl.protocol import events
-from impl.storage.interface import Store
+from impl.storage.store import Store
 from tracegen.systems.amberio.targets.store.model import Model
 
 
@@ -38,7 +38,7 @@ class Trace:
         self.flushed_paths |= self.touched
         for disk, durable in self.durable.items():
             self._flushed[disk] = len(durable)
-            self._store.prune_events(len(durable), disk)
+            self._store.disks.prune_events(len(durable), disk)
 
     def close(self) -> None:
         self.flush()

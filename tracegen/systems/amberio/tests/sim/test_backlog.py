@@ -23,13 +23,13 @@ def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(rank: int, monk
         slot, group = site.running("n1").node.locate("a")
         node = group.nodes[rank]
         store = Inside(site.running(node)).store
-        chosen = await site.at(node, store.read("a"))
+        chosen = await site.at(node, store.registers.read("a"))
         assert chosen.head is not None
         head = replace(chosen.head, generation=chosen.generation + 1)
         accept = Accept("a", Ballot(chosen.promised.round + 1, node), head, NO_BALLOT)
-        await site.at(node, store.apply("a", slot, partial(on_accept, request=accept)))
-        assert store.backlog.registers == 1
-        await until("the backlog is empty", lambda: store.backlog.registers == 0)
+        await site.at(node, store.registers.apply("a", slot, partial(on_accept, request=accept)))
+        assert store.registers.backlog.registers == 1
+        await until("the backlog is empty", lambda: store.registers.backlog.registers == 0)
 
     incident = Incident(script, ClusterShape(3, 3, 2, heal_every_s=0.0), ArchiveShape("s3", "write_back"))
     monkeypatch.setattr(run, "INCIDENTS", {"unchosen": incident})

@@ -13,7 +13,7 @@ from impl.errors import AmberioError, Damaged, DiskFailed, NotReady, RegisterLos
 from impl.model import UNPROMISED, slot_of
 from impl.storage.digests import digest_of
 from impl.storage.layout import DATABASE
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from tracegen.systems.amberio.targets.crash.rot.contents import Contents, started, writing
 from tracegen.systems.amberio.targets.crash.rot.damage import Damage
 
@@ -53,13 +53,13 @@ class _Trial:
         self._damage = damage
         self._is_only_copy = is_only_copy
         self._reported: set[str] = set()
-        self._store: RegisterStore
+        self._store: Store
 
     async def run(self, rng: Random) -> None:
         """Raises Broken, AmberioError."""
         uses: tuple[Callable[[], Awaitable[object]], ...] = (self._read, self._list, self._write, self._scrub)
         async with started(self._directory, is_only_copy=self._is_only_copy) as self._store:
-            self._store.report_lost(self._reported.add)
+            self._store.registers.report_lost(self._reported.add)
             for use in rng.sample(uses, len(uses)):  # any of them may be the first to meet the page
                 await use()
             lost = await self._read()
@@ -74,13 +74,13 @@ class _Trial:
                 raise Broken("other registers are lost after a restart")
             if self._backlog() != backlog:
                 raise Broken(f"the archive's backlog was {backlog}, and is {self._backlog()} after a restart")
-            if (first := await self._store.reserve_rounds(1)) <= self._rounds:
+            if (first := await self._store.records.reserve_rounds(1)) <= self._rounds:
                 raise Broken(f"round {first} is given out again, after {self._rounds}")
 
     async def _read(self) -> set[str]:
         """Read all registers; returns the paths of those that are lost."""
         expected = self._registers | {"never written": UNPROMISED}
-        found = await asyncio.gather(*map(self._store.read, expected), return_exceptions=True)
+        found = await asyncio.gather(*map(self._store.registers.read, expected), return_exceptions=True)
         lost = set()
         for (path, register), read in zip(expected.items(), found, strict=True):
             if isinstance(read, RegisterLost):
@@ -96,7 +96,7 @@ class _Trial:
         listed: list[str] = []
         try:
             while True:
-                page = await self._store.scan("", listed[-1] if listed else None, PAGE_ROWS)
+                page = await self._store.queries.scan("", listed[-1] if listed else None, PAGE_ROWS)
                 listed += [path for path, _ in page.registers]
                 if not page.has_more:
                     break
@@ -111,11 +111,13 @@ class _Trial:
     async def _write(self) -> None:
         for path in list(self._registers)[:WRITES]:
             new = f"{path}/new"
-            self._registers[new] = (await self._store.apply(new, slot_of(new), writing(new, 3, b"new"))).register
+            self._registers[new] = (
+                await self._store.registers.apply(new, slot_of(new), writing(new, 3, b"new"))
+            ).register
 
     async def _scrub(self) -> None:
         first = 0
-        while count := await self._store.check_file(first, SCRUB_PAGES):
+        while count := await self._store.queries.check_file(first, SCRUB_PAGES):
             if count > SCRUB_PAGES:
                 raise Broken(f"the scrub was to read {SCRUB_PAGES} pages, and read {count}")
             first += count
@@ -134,12 +136,12 @@ class _Trial:
                 expected[slot_of(path)] = expected.get(slot_of(path), 0) ^ digest_of([(path, register.accepted)])
         while True:
             with suppress(NotReady):
-                if self._store.digests.all() == expected:
+                if self._store.registers.digests.all() == expected:
                     return
             await asyncio.sleep(0.05)
 
     def _backlog(self) -> tuple[int, int]:
-        return self._store.backlog.registers, self._store.backlog.size_bytes
+        return self._store.registers.backlog.registers, self._store.registers.backlog.size_bytes
 
     def _check_files(self, lost: set[str]) -> None:
         if self._damage.is_left_in(self._directory / DATABASE):

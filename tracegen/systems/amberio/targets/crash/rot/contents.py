@@ -13,10 +13,11 @@ from impl.environment import RealDisk
 from impl.model import NO_BALLOT, Ballot, Head, Register, slot_of
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
+from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engines import Opening, open_engine
 from impl.storage.memory import Budget
 from impl.storage.steps import Decide
-from impl.storage.store import RegisterStore
+from impl.storage.store import Store
 from impl.trace import NoTrace
 
 REGISTERS: Final = 1500
@@ -35,15 +36,17 @@ class Contents:
 
 
 @asynccontextmanager
-async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterator[RegisterStore]:
+async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterator[Store]:
     """The store in this directory. Raises AmberioError."""
     engine = open_engine("sqlite", directory, Opening(RealDisk(), Budget(0)))
-    store = RegisterStore(engine, CACHE_BYTES, is_tiered=lambda path: path.startswith(TIERED))
-    store.is_only_copy = is_only_copy
+    options = StoreOptions(
+        "n1", CACHE_BYTES, is_tiered=lambda path: path.startswith(TIERED), is_only_copy=lambda: is_only_copy
+    )
+    store = Store([DataDisk(engine, options)], options)
     try:
-        if not store.is_initialised:
-            store.initialise(1, ())
-        store.begin()
+        if not store.records.is_initialised:
+            store.records.initialise(1, ())
+        store.records.begin()
         store.start(asyncio.get_running_loop(), NoTrace())
     except BaseException:
         store.abandon()
@@ -60,9 +63,9 @@ async def fill(directory: Path, rng: Random) -> Contents:
     registers: dict[str, Register] = {}
     async with started(directory) as store:
         for round, some, sizes in ((1, paths, SIZES), (2, paths[::10], SIZES[:1])):
-            steps = [store.apply(path, slot_of(path), _step(path, round, sizes, rng)) for path in some]
+            steps = [store.registers.apply(path, slot_of(path), _step(path, round, sizes, rng)) for path in some]
             registers |= {path: done.register for path, done in zip(some, await asyncio.gather(*steps), strict=True)}
-        return Contents(registers, await store.reserve_rounds(10) + 9)
+        return Contents(registers, await store.records.reserve_rounds(10) + 9)
 
 
 def writing(path: str, round: int, body: bytes | None) -> Decide:

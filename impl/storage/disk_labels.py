@@ -7,11 +7,11 @@ a slot that silently moves to another disk is an acceptor that has forgotten wha
 
 The list is first written to all disks (*named*), and then each disk records that all have it (*finalized*). The node
 does not vote before that. So an empty disk beside a finalized one was replaced, and an empty disk beside one that is
-only named belongs to a first start that crashed. `Disk.disk_generation` counts how often a number was given to an empty
-disk: a disk with a lower count was removed for good. A replacement disk gets its number in the transaction in which its
-node begins a new life with it (disk_generations.py). Until then it is empty, however often the node tries to start.
+only named belongs to a first start that crashed. `DiskEntry.disk_generation` counts how often a number was given to an
+empty disk: a disk with a lower count was removed for good. A replacement disk gets its number in the transaction in
+which its node begins a new life with it (records.py). Until then it is empty, however often the node tries to start.
 
-`judge` is the rule, and pure; `opened.py` reads and writes what a disk records.
+`identify` is the rule, and pure; `opened.py` reads and writes what a disk records.
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ from impl.errors import ConfigError
 FIRST: Final = 1
 
 
-class Disk(msgspec.Struct, frozen=True, array_like=True):
+class DiskEntry(msgspec.Struct, frozen=True, array_like=True):
     """An entry in a node's list of disks."""
 
     disk: int
@@ -34,51 +34,51 @@ class Disk(msgspec.Struct, frozen=True, array_like=True):
     disk_generation: int = 1
 
 
-class Claim(msgspec.Struct, frozen=True):
+class DiskLabel(msgspec.Struct, frozen=True):
     """What a disk records about itself: its number (0 if it has none), the list, and whether it was ever used."""
 
     disk: int = 0
     is_finalized: bool = False
     is_used: bool = False
-    listed: tuple[Disk, ...] = ()
+    listed: tuple[DiskEntry, ...] = ()
 
 
-class Configured(msgspec.Struct, frozen=True):
+class ConfiguredDisk(msgspec.Struct, frozen=True):
     """A disk in the configuration."""
 
     path: Path
     weight: float
 
 
-class Membership(msgspec.Struct, frozen=True):
+class DiskNumbers(msgspec.Struct, frozen=True):
     """The result: `disks[i]` is the number of the i-th configured disk; `fresh` are the empty replacements."""
 
     disks: tuple[int, ...]
-    listed: tuple[Disk, ...]
+    listed: tuple[DiskEntry, ...]
     fresh: frozenset[int] = frozenset()
 
 
-def judge(node_id: str, configured: Sequence[Configured], claims: Sequence[Claim]) -> Membership:
+def identify(node_id: str, configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel]) -> DiskNumbers:
     """Match each configured disk to one of the node's disks. `claims[i]` is the claim of the i-th one.
 
     Raises ConfigError for a disk of another node, for one that appears twice or was removed before, and for a list of
     disks that differs from that of the first start.
     """
-    for place, claim in zip(configured, claims, strict=True):
-        owner = claim.listed[0].node_id if claim.listed else node_id
+    for place, label in zip(configured, labels, strict=True):
+        owner = label.listed[0].node_id if label.listed else node_id
         if owner != node_id:
             raise ConfigError(f"{place.path}: holds the data of node {owner}, not of {node_id}; check disks[].path")
-    finalized = [claim for claim in claims if claim.is_finalized]
+    finalized = [label for label in labels if label.is_finalized]
     if not finalized:
-        return _first_start(node_id, configured, claims)
+        return _first_start(node_id, configured, labels)
     listed = _newest(finalized)
-    _check_count(node_id, configured, claims, listed)
-    disks = _known(configured, claims, listed)
+    _check_count(node_id, configured, labels, listed)
+    disks = _known(configured, labels, listed)
     fresh = set()
-    for at, (place, claim) in enumerate(zip(configured, claims, strict=True)):
+    for at, (place, label) in enumerate(zip(configured, labels, strict=True)):
         if disks[at]:
             continue
-        if claim.is_used:
+        if label.is_used:
             raise ConfigError(
                 f"{place.path}: holds data of a node that had this disk only, and {node_id} has several; "
                 "check disks[].path"
@@ -92,60 +92,62 @@ def judge(node_id: str, configured: Sequence[Configured], claims: Sequence[Claim
                 f"{place.path}: weight is {place.weight:g} but the node was initialised with {listed[disk].weight:g}; "
                 "set it back"
             )
-    return Membership(tuple(disks), tuple(listed.values()), frozenset(fresh))
+    return DiskNumbers(tuple(disks), tuple(listed.values()), frozenset(fresh))
 
 
-def _first_start(node_id: str, configured: Sequence[Configured], claims: Sequence[Claim]) -> Membership:
-    for place, claim in zip(configured, claims, strict=True):
-        if claim.is_used and len(configured) > 1:
+def _first_start(node_id: str, configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel]) -> DiskNumbers:
+    for place, label in zip(configured, labels, strict=True):
+        if label.is_used and len(configured) > 1:
             raise ConfigError(
                 f"{place.path}: holds the data of a node with one disk, and {node_id} is given {len(configured)}; "
                 "slots would move and be forgotten: give it this one only"
             )
     numbers = tuple(range(FIRST, FIRST + len(configured)))
-    listed = tuple(Disk(disk, node_id, place.weight) for disk, place in zip(numbers, configured, strict=True))
-    return Membership(numbers, listed)
+    listed = tuple(DiskEntry(disk, node_id, place.weight) for disk, place in zip(numbers, configured, strict=True))
+    return DiskNumbers(numbers, listed)
 
 
-def _newest(finalized: Sequence[Claim]) -> dict[int, Disk]:
+def _newest(finalized: Sequence[DiskLabel]) -> dict[int, DiskEntry]:
     """The latest life of each disk number that any disk has recorded."""
-    newest: dict[int, Disk] = {}
-    for claim in finalized:
-        for disk in claim.listed:
+    newest: dict[int, DiskEntry] = {}
+    for label in finalized:
+        for disk in label.listed:
             if disk.disk not in newest or newest[disk.disk].disk_generation < disk.disk_generation:
                 newest[disk.disk] = disk
     return dict(sorted(newest.items()))
 
 
 def _check_count(
-    node_id: str, configured: Sequence[Configured], claims: Sequence[Claim], listed: dict[int, Disk]
+    node_id: str, configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel], listed: dict[int, DiskEntry]
 ) -> None:
     if len(configured) == len(listed):
         return
-    strangers = [str(place.path) for place, claim in zip(configured, claims, strict=True) if not claim.disk]
-    hint = f"; {', '.join(strangers)} is not one of them" if strangers else ""
+    unknown = [str(place.path) for place, label in zip(configured, labels, strict=True) if not label.disk]
+    hint = f"; {', '.join(unknown)} is not one of them" if unknown else ""
     raise ConfigError(
         f"initial_cluster.nodes: {node_id} is given {_disks(len(configured))} but was initialised with "
         f"{len(listed)}{hint}; set the list back, as slots do not move between the disks of a node"
     )
 
 
-def _known(configured: Sequence[Configured], claims: Sequence[Claim], listed: dict[int, Disk]) -> list[int]:
+def _known(
+    configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel], listed: dict[int, DiskEntry]
+) -> list[int]:
     """The number of each disk that has one, and 0 for the others."""
-    disks = [0] * len(claims)
-    for at, claim in enumerate(claims):
-        if not claim.disk:
+    disks = [0] * len(labels)
+    for at, label in enumerate(labels):
+        if not label.disk:
             continue
-        own = next(disk for disk in claim.listed if disk.disk == claim.disk)
-        if own.disk_generation < listed[claim.disk].disk_generation:
+        own = next(disk for disk in label.listed if disk.disk == label.disk)
+        if own.disk_generation < listed[label.disk].disk_generation:
             raise ConfigError(
                 f"{configured[at].path}: was replaced by another disk and is out of date; "
                 "use that one, or empty this one"
             )
-        if claim.disk in disks:
-            twin = configured[disks.index(claim.disk)].path
-            raise ConfigError(f"{configured[at].path}: is the same disk as {twin}, or a copy of it; remove one")
-        disks[at] = claim.disk
+        if label.disk in disks:
+            other = configured[disks.index(label.disk)].path
+            raise ConfigError(f"{configured[at].path}: is the same disk as {other}, or a copy of it; remove one")
+        disks[at] = label.disk
     return disks
 
 
@@ -153,11 +155,9 @@ def _disks(count: int) -> str:
     return "1 disk" if count == 1 else f"{count} disks"
 
 
-def renewed(membership: Membership) -> tuple[Disk, ...]:
+def renewed(numbers: DiskNumbers) -> tuple[DiskEntry, ...]:
     """The list of disks once the fresh ones belong to the node; the disks that they replace are then out for good."""
     return tuple(
-        msgspec.structs.replace(disk, disk_generation=disk.disk_generation + 1)
-        if disk.disk in membership.fresh
-        else disk
-        for disk in membership.listed
+        msgspec.structs.replace(disk, disk_generation=disk.disk_generation + 1) if disk.disk in numbers.fresh else disk
+        for disk in numbers.listed
     )

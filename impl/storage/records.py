@@ -1,0 +1,153 @@
+"""What belongs to a node rather than to a slot. It is written to all disks, as any one of them may be lost.
+
+- The *disk generation* is 1 at first, and rises each time the node comes back with an empty disk
+  (impl/node/startup/bootstrap.py determines it); 0 means uninitialised. On an empty disk an acceptor has forgotten what
+  it promised and accepted. So the lost slots are recorded as *behind*, and cast no votes until they have caught up.
+- The *incarnation* is one more than the highest that any disk has recorded. Each disk's events are those of the last
+  start that it recorded. So after a crash before all disks had recorded a start, the events on the others belong to a
+  trace that is already complete.
+- *Ballot rounds* are reserved in blocks, above those on any disk. One durable record suffices, as a start reads all
+  disks, and `disk_labels.py` detects an empty one, which may have had the only record.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+import msgspec
+import structlog
+
+from impl.errors import AmberioError
+from impl.storage.disk_labels import renewed
+from impl.storage.disks import DataDisk, DiskSet
+from impl.storage.engine import DISK_GENERATION, INCARNATION, RESTORED, ROUNDS, WATERMARK, Batch, DiskState
+from impl.storage.watermarks import first_watermark, highest, reset_watermarks
+
+FIRST: Final = 1
+INCARNATIONS: Final = 2**20
+"""How many starts within one disk generation have distinct numbers."""
+ALL_EVENTS: Final = 2**63 - 1
+
+log = structlog.get_logger(__name__)
+
+
+class NodeRecords:
+    """The node's own records. The methods that write and are not coroutines block, and precede `Store.start`."""
+
+    def __init__(self, disks: DiskSet) -> None:
+        self._disks = disks
+        self.disk_generation = max(disk.disk_generation for disk in disks.all)
+        self.disk_generations: Mapping[str, int] = highest(disk.state.disk_generations for disk in disks.all)
+        """The latest known disk generation of each other node."""
+        self.last_incarnation = max(disk.state.number(INCARNATION) for disk in disks.all)
+        """The highest incarnation that a disk had recorded before this start."""
+        self._rounds = max(disk.state.number(ROUNDS) for disk in disks.all)
+        for disk in disks.all:
+            if 0 < disk.disk_generation < self.disk_generation:  # a crash came before all disks had recorded it
+                disk.write_before_start(Batch(numbers={DISK_GENERATION: self.disk_generation}))
+
+    @property
+    def incarnation(self) -> int:
+        """The number of this start; no other start of the node has it."""
+        return next_incarnation(self.last_incarnation, self.disk_generation)
+
+    @property
+    def is_initialised(self) -> bool:
+        """Has every disk recorded a disk generation?"""
+        return all(disk.disk_generation for disk in self._disks.all)
+
+    def is_lost(self, slot: int) -> bool:
+        """Is the disk of this slot empty? For an uninitialised node."""
+        return not self._disks.by_slot[slot].disk_generation
+
+    def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
+        """Begin this disk generation, with the slots in `behind` recorded as lost.
+
+        After a crash between two disks, either one is still empty, and the node begins yet another generation, or the
+        next start completes this one.
+        """
+        for disk in self._disks.all:
+            label = disk.labelling(renewed(self._disks.numbers), is_finalized=True)
+            numbers = {**label.numbers, DISK_GENERATION: disk_generation}
+            if not disk.disk_generation:  # a disk with data keeps its watermark, which may yet reveal a rollback
+                numbers[WATERMARK] = first_watermark(disk_generation)
+            lost = disk.state.behind.union(slot for slot in behind if self._disks.by_slot[slot] is disk)
+            disk.write_before_start(msgspec.structs.replace(label, numbers=numbers, behind=lost))
+        self.disk_generation = disk_generation
+        self._disks.set_behind(behind, True)
+
+    @property
+    def is_restored(self) -> bool:
+        """Did this disk generation begin with a restore of the whole cluster?"""
+        return all(disk.state.is_restored for disk in self._disks.all)
+
+    def record_restore(self, disk_generation: int) -> None:
+        """Begin this disk generation with the data on the disks. After a crash between two disks, call it again."""
+        for disk in self._disks.all:
+            numbers = reset_watermarks(disk.state, disk_generation)
+            numbers |= {DISK_GENERATION: disk_generation, RESTORED: disk_generation}
+            disk.write_before_start(Batch(numbers=numbers, disk_generations={}))
+        self.disk_generation = disk_generation
+
+    def events_left(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
+        """The numbered events that the last incarnation committed and may not have traced, by disk number.
+
+        Raises ConfigError if a database is damaged.
+        """
+        for disk in self._disks.all:
+            if disk.state.number(INCARNATION) == self.last_incarnation:
+                yield disk.number, disk.engine.events()
+
+    def begin(self) -> None:
+        """Record this start and, in the same transaction, delete the events of the last, whose trace is complete."""
+        for disk in self._disks.all:
+            disk.write_before_start(Batch(prune=ALL_EVENTS, numbers={INCARNATION: self.incarnation}))
+
+    async def learn(self, node: str, disk_generation: int) -> None:
+        """Record that another node has reached this disk generation, unless a later one is known."""
+        learned = {node: disk_generation}
+
+        def change(state: DiskState) -> Batch:
+            return Batch(disk_generations=highest((state.disk_generations, learned)))
+
+        await self._disks.gather(disk.commit(change) for disk in self._disks.serving)
+        self.disk_generations = highest((self.disk_generations, learned))
+
+    async def counter(self, key: str) -> int:
+        """The value stored with `set_counter`; 0 if there is none."""
+
+        async def read(disk: DataDisk) -> int:
+            return await disk.query(lambda _: disk.state.number(key))
+
+        return max(await self._disks.gather(map(read, self._disks.serving)))
+
+    async def set_counter(self, key: str, value: int) -> None:
+        """Store a number durably."""
+        await self._disks.gather(disk.commit(lambda _: Batch(numbers={key: value})) for disk in self._disks.serving)
+
+    async def reserve_rounds(self, count: int) -> int:
+        """The first of `count` ballot rounds that were never reserved before; durable on at least one disk."""
+        first = self._rounds + 1
+        self._rounds += count  # before the commit: what a failure leaves unused is skipped
+        errors = await self._disks.gather(_record_rounds(disk, first + count - 1) for disk in self._disks.all)
+        if None not in errors:
+            raise next(error for error in errors if error is not None)
+        return first
+
+
+def next_incarnation(last: int, disk_generation: int) -> int:
+    """The incarnation after the last one recorded, in this disk generation.
+
+    Those of generation n begin at (n - 1) * 2**20. An empty disk has no record of earlier starts, so without this its
+    first start would be incarnation 1 again. Traces and reads are named by incarnation, and other nodes use it to
+    distinguish old reports about this node from new ones.
+    """
+    return 1 + max(last, (max(disk_generation, FIRST) - FIRST) * INCARNATIONS)
+
+
+async def _record_rounds(disk: DataDisk, last: int) -> AmberioError | None:
+    try:
+        await disk.commit(lambda state: Batch(numbers={ROUNDS: max(last, state.number(ROUNDS))}))
+    except AmberioError as error:
+        log.warning("reserved ballot rounds could not be recorded on a disk", disk=disk.number, reason=str(error))
+        return error
+    return None

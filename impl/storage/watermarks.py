@@ -1,0 +1,113 @@
+"""Watermarks, which reveal a disk that was rolled back to a backup or a snapshot.
+
+A disk's *watermark* is a number that rises with what is written there, at most once in a short interval
+(impl/cluster/marks.py). The other nodes record the highest watermark that they have seen of each disk. A disk that
+comes back with a lower one was rolled back: it has forgotten what it promised and accepted since.
+
+The watermark rises in the transaction of a commit, and is reported before any vote that depends on that commit. So a
+crash never makes a disk appear rolled back, and the receiver of a vote knows the watermark. A disk is named by its node
+and its number there: `n2/1`.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Final, Protocol
+
+from impl.errors import AmberioError
+from impl.storage.disks import DataDisk, DiskSet
+from impl.storage.engine import WATERMARK, Batch, DiskState
+
+WATERMARKS_PER_DISK: Final = 2**40
+OF_OTHERS: Final = f"{WATERMARK}/"
+
+
+class WatermarkSchedule(Protocol):
+    """Decides when the watermarks of a node's disks rise."""
+
+    def is_due(self, disk: int) -> bool:
+        """Should the next commit on this disk raise its watermark?"""
+
+    def has_risen(self, disk: int) -> None:
+        """Called when a watermark has risen durably, before any step of the same commit is acknowledged."""
+
+
+class StoredWatermarks:
+    """The watermarks on a node's disks: their own, and those last seen of other nodes. None rises before `follow`."""
+
+    def __init__(self, disks: DiskSet) -> None:
+        self._disks = disks
+        self._schedule: WatermarkSchedule | None = None
+        # for each disk: has it committed steps since its watermark last rose?
+        self._is_dirty = dict.fromkeys(disks.all, False)
+
+    @property
+    def own(self) -> Mapping[int, int]:
+        """The watermark of each disk, by disk number."""
+        return {disk.number: disk.state.number(WATERMARK) for disk in self._disks.all}
+
+    @property
+    def known(self) -> Mapping[str, int]:
+        """The recorded watermarks of other nodes' disks."""
+        return highest(known_watermarks(disk.state) for disk in self._disks.all)
+
+    @property
+    def restored_at(self) -> int:
+        """The first watermark of this disk generation, if it began with a restore of the whole cluster; otherwise 0."""
+        return min(first_watermark(disk.disk_generation) if disk.state.is_restored else 0 for disk in self._disks.all)
+
+    def follow(self, schedule: WatermarkSchedule) -> None:
+        """From now on, raise the watermark of a disk with its next commit whenever that is due."""
+        self._schedule = schedule
+
+    def next_of(self, disk: DataDisk) -> int:
+        """The watermark that a commit on this disk should write now; 0 if none is due."""
+        is_due = self._schedule is not None and self._schedule.is_due(disk.number)
+        return disk.state.number(WATERMARK) + 1 if is_due else 0
+
+    def committed(self, disk: DataDisk, watermark: int) -> None:
+        """Steps were committed, together with this result of `next_of`."""
+        self._is_dirty[disk] = not watermark
+        if watermark and self._schedule is not None:
+            self._schedule.has_risen(disk.number)
+
+    async def persist(self, known: Mapping[str, int]) -> None:
+        """Record the watermarks of other nodes, and raise those of own disks with commits since they last rose."""
+        await self._disks.gather(self._persist(disk, known) for disk in self._disks.serving)
+
+    async def _persist(self, disk: DataDisk, known: Mapping[str, int]) -> None:
+        own = self.next_of(disk) if self._is_dirty[disk] else 0
+        if not own and known == known_watermarks(disk.state):
+            return
+        others = {f"{OF_OTHERS}{name}": watermark for name, watermark in known.items()}
+
+        def change(state: DiskState) -> Batch:
+            return Batch(numbers=others | ({WATERMARK: own} if own > state.number(WATERMARK) else {}))
+
+        self._is_dirty[disk] &= not own  # before the commit, as others may follow at once
+        try:
+            await disk.commit(change)
+        except AmberioError:
+            self._is_dirty[disk] |= own > 0
+            raise
+        if own and self._schedule is not None:
+            self._schedule.has_risen(disk.number)
+
+
+def first_watermark(disk_generation: int) -> int:
+    """The watermark with which an empty disk begins this generation; it is above all those of earlier ones."""
+    return (disk_generation - 1) * WATERMARKS_PER_DISK
+
+
+def known_watermarks(state: DiskState) -> dict[str, int]:
+    """The watermarks of other nodes' disks that one disk has recorded."""
+    return {key.removeprefix(OF_OTHERS): value for key, value in state.numbers.items() if key.startswith(OF_OTHERS)}
+
+
+def reset_watermarks(state: DiskState, disk_generation: int) -> dict[str, int | None]:
+    """The counters that restart a disk's watermark in this generation, and forget those of other nodes."""
+    others = {f"{OF_OTHERS}{name}": None for name in known_watermarks(state)}
+    return {WATERMARK: first_watermark(disk_generation), **others}
+
+
+def highest(mappings: Iterable[Mapping[str, int]]) -> dict[str, int]:
+    """The highest value of each key."""
+    return dict(sorted(item for mapping in mappings for item in mapping.items()))
