@@ -7,7 +7,7 @@ class CannotCheck(Exception):
     """No verdict is possible. The message is for a person: what was wrong, the value seen, what to do."""
 
 
-def unexpected(error: Exception) -> str:
+def unexpected(error: BaseException) -> str:
     """What to tell the user about an error that the checker has no message for."""
     frame = traceback.extract_tb(error.__traceback__)[-1]
     return (

@@ -1,150 +1,193 @@
-"""Reads a run's history.ndjson: what clients asked, when, and how they were answered.
+"""The history of any run: the operations of clients and the faults that were injected, as lines of history.ndjson.
 
-This is the checker's own view: only the fields that checker/history/amberio judges, so that other harnesses can write
-them too. Times are microseconds on one clock; `return_us` is None for an operation whose outcome is unknown. An
-operation is one line, from its first attempt's invoke to its last one's return, however often it was sent.
+Times are microseconds on one monotonic clock that all clients share. Lines may be in any order. A model may decode
+operations into a typed view of its own, as those in checker/history/amberio, s3 and blocks.py do.
 """
 
+import json
+import math
+import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.untrusted import is_truncated
 
-HISTORY = "history.ndjson"
-DECLINED = frozenset({404, 409, 410, 412, 416})
-"""The statuses with which a healthy store says no: the object is not there, or a condition does not hold."""
-Line = TypeVar("Line")
+HISTORY_FILE: Final = "history.ndjson"
+VALUE_CHARACTERS_MAX: Final = 160
+STEP_CHARACTERS_MAX: Final = 60
 
-
-class ListedVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A version or delete marker, as listed. Version 0 is the null version."""
-
-    path: str
-    version: int
-    is_latest: bool
-    deleted: bool
-    etag: str | None
+Outcome = Literal["ok", "failed", "unknown"]
+_View = TypeVar("_View")
 
 
-class Operation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One operation of one client. Generation 0 means never written; `deleted` is the state in an `ok` answer.
+class Operation(
+    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, gc=False, tag="operation"
+):
+    """One request of a client. The model defines `function`, `argument` and `result`; the last two are JSON values.
 
-    A `mark` leaves a delete marker, a `tag` changes the metadata beside the content, a `copy` writes what is at
-    `source`. `of_version` is the version that a get, a delete or a tag named, `version` the one that was read or made;
-    `source_version` is the version that a copy named; `versioned` means that the write makes a version of its own. A
-    list has `paths` with generations, or `listed` paths with etags.
-
-    `node` is the one that answered; if it is empty, the answer is not looked up in the traces (history/served.py).
-    `note` is the metadata that a write sent with its body, or that a read returned; `modified` is when the body was
-    written, as returned to a read. Neither changes during the life of a version.
-
-    `parts` is the number of parts in which a body was uploaded, 0 if in one piece. `used_id` is the write id of an
-    earlier write, if this one was sent under it; `is_id_traced` says whether the traces have write ids as clients send
-    them. `request` is the id under which the nodes that it was sent to (`node`, and any in `tried`) trace its events.
-
-    `after` is the number of the client's previous operation, 0 for its first. If it is given, the client did one thing
-    at a time, and none of its lines may be missing.
+    "ok" took effect between `invoke_us` and `return_us`. "failed" certainly had no effect, and never will. "unknown"
+    may take effect at any time after `invoke_us`, or never; its `return_us`, if any, is when the client gave up.
+    `id` is unique in the history. `node` and `error` are only shown; an operation that failed without an error was
+    declined, as a healthy system does if a condition does not hold.
     """
 
+    id: int | str
     client: str
-    op: int
-    kind: Literal["put", "get", "delete", "list", "mark", "tag", "copy", "list_versions"]
-    path: str
-    node: str = ""
+    function: str
+    key: str = ""
+    argument: Any = None
+    result: Any = None
+    outcome: Outcome
     invoke_us: int
-    return_us: int | None
-    outcome: Literal["ok", "failed", "unknown"]
-    status: int | None = None
-    write_id: str | None = None
-    condition: str = "none"
-    condition_etag: str | None = None
-    condition_generation: int | None = None
-    generation: int | None = None
-    etag: str | None = None
-    deleted: bool | None = None
-    size_bytes: int | None = None
-    sha256: str | None = None
-    note: str | None = None
-    modified: str | None = None
-    paths: list[tuple[str, int]] | None = None
-    listed: list[tuple[str, str]] | None = None
-    versions: list[ListedVersion] | None = None
-    of_version: int | None = None
-    version: int | None = None
-    versioned: bool = False
-    source: str | None = None
-    source_version: int | None = None
-    parts: int = 0
-    used_id: str = ""
-    is_id_traced: bool = True
-    request: str = ""
-    tried: tuple[str, ...] = ()
-    after: int | None = None
+    return_us: int | None = None
+    node: str = ""
+    error: str = ""
 
     @property
-    def id(self) -> str:
-        return f"{self.client}/{self.op}"
+    def latest_us(self) -> float:
+        """The last moment at which it can take effect: infinity if the outcome is unknown."""
+        return math.inf if self.return_us is None or self.outcome == "unknown" else self.return_us
 
-    @property
-    def is_write(self) -> bool:
-        return self.write_id is not None
+    def decode(self, view: type[_View], *parts: Any) -> _View:
+        """A typed view with the fields of these JSON objects, any of which may be None. Raises CannotCheck."""
+        fields: dict[str, object] = {}
+        try:
+            for part in filter(None, parts):
+                fields.update(part)
+            return msgspec.convert(fields, view)
+        except (msgspec.ValidationError, TypeError, ValueError) as error:
+            raise CannotCheck(f"operation {self.id}: {error}") from None
 
-    @property
-    def sent_id(self) -> str:
-        """The write id that the node received."""
-        return self.used_id or self.write_id or ""
+    def __str__(self) -> str:
+        if self.function == "txn" and self.outcome == "ok" and isinstance(self.result, list):
+            return f"#{self.id} txn " + ", ".join(brief(step, STEP_CHARACTERS_MAX) for step in self.result)
+        call = f"#{self.id} {self.function}" + ("" if self.argument is None else f" {brief(self.argument)}")
+        if self.outcome != "ok":
+            return f"{call}: {self.outcome}" + (f" ({self.error[:VALUE_CHARACTERS_MAX]})" if self.error else "")
+        return f"{call}: ok" if self.result is None and self.argument is not None else f"{call} → {brief(self.result)}"
+
+
+class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, tag="fault"):
+    """An injected fault, for the timeline. No model sees it. `end_us` is None if it was never healed.
+
+    `kind` groups faults whose names differ. `detail` is what its probe saw, and `overlapping` the number of operations
+    during it, if they were counted.
+    """
+
+    name: str
+    kind: str = ""
+    start_us: int
+    end_us: int | None = None
+    nodes: tuple[str, ...] = ()
+    links: tuple[tuple[str, str], ...] = ()
+    detail: str = ""
+    took_effect: bool = True
+    overlapping: int | None = None
+
+    def __str__(self) -> str:
+        targets = self.nodes or map("→".join, self.links)
+        return " ".join((self.kind or self.name, *targets)) + ("" if self.took_effect else " (no effect)")
+
+
+class History(msgspec.Struct, frozen=True):
+    """All operations and faults of a run, in any order."""
+
+    operations: Sequence[Operation]
+    faults: Sequence[Fault] = ()
+
+
+def brief(value: object, characters_max: int = VALUE_CHARACTERS_MAX) -> str:
+    """A value as JSON, without its middle if it is long."""
+    text = json.dumps(value, ensure_ascii=False, default=repr)
+    if len(text) <= characters_max:
+        return text
+    head, tail = text[: characters_max // 2], text[-characters_max // 2 :]
+    return f"{head.rsplit(' ', 1)[0]} … {tail.split(' ', 1)[-1]}"  # half a number would mislead
 
 
 def describe_outcomes(operations: Iterable[Operation]) -> str:
-    """Count the operations by outcome, in words. A failed one was either declined (DECLINED) or met an error."""
-    counts = Counter(
-        "declined" if each.outcome == "failed" and each.status in DECLINED else each.outcome for each in operations
-    )
+    """Count the operations by outcome, in words."""
+    counts = Counter("declined" if each.outcome == "failed" and not each.error else each.outcome for each in operations)
     return (
         f"{counts['ok']:,} ok, {counts['declined']:,} declined (unmet condition, not found), "
         f"{counts['failed']:,} with an error, {counts['unknown']:,} unknown"
     )
 
 
-def read_operations(run: Path) -> list[Operation]:
-    """All operations of a run, in file order. Raises CannotCheck, naming file and line, if anything is malformed."""
-    path = run / HISTORY
-    operations = read_history(run, Operation)
-    for number, operation in enumerate(operations, 1):
-        if operation.return_us is None and operation.outcome != "unknown":
-            raise CannotCheck(f"{path}:{number}: {operation.id} is {operation.outcome} but never returned")
-        if operation.return_us is not None and operation.return_us < operation.invoke_us:
-            raise CannotCheck(f"{path}:{number}: {operation.id} returned before it was invoked")
-    return operations
+def encode_line(record: Operation | Fault) -> bytes:
+    """One line of a history file, with its newline.
+
+    A recorder that may crash writes each operation twice: as "unknown" before it is sent, and again with its outcome.
+    """
+    return msgspec.json.encode(record) + b"\n"
 
 
-def read_history(run: Path, kind: type[Line]) -> list[Line]:
-    """The lines of a run's history, as values of any type that msgspec decodes. Raises CannotCheck."""
-    return read_lines(run / HISTORY, kind, "a run's clients write it")
+def write_history(history: History, file: Path) -> None:
+    """Write a whole history, in place of what the file held."""
+    with file.open("wb") as out:
+        out.writelines(map(encode_line, history.operations))
+        out.writelines(map(encode_line, history.faults))
 
 
-def read_lines(path: Path, kind: type[Line], if_missing: str) -> list[Line]:
-    """The lines of a JSON file. Raises CannotCheck, naming the line, or with this hint if there is no such file."""
+def read_history(run_or_file: Path, deadline_s: float = math.inf) -> History:
+    """Read a history file, or the one in a run directory. Raises CannotCheck with the line that is wrong.
+
+    A last line that a crash has cut short is ignored. Reading for longer than `deadline_s` raises CannotCheck, too.
+    """
+    file = run_or_file / HISTORY_FILE if run_or_file.is_dir() else run_or_file
+    operations: dict[int | str, Operation] = {}
+    faults = []
+    number, end = 0, time.monotonic() + deadline_s
     try:
-        text = path.read_bytes()
+        with file.open("rb") as lines:
+            for line in lines:
+                number += 1
+                if time.monotonic() > end:
+                    raise CannotCheck(f"the deadline passed at line {number:,} of {file}; use a longer --deadline")
+                record = _decode(line)
+                if isinstance(record, Fault):
+                    faults.append(record)
+                elif record is not None:
+                    earlier = operations.get(record.id)
+                    operations[record.id] = record if earlier is None else _completed(earlier, record)
     except OSError as error:
-        raise CannotCheck(f"{path}: {error.strerror}; {if_missing}") from error
+        raise CannotCheck(f"{file}: {error.strerror}; name a history file, or a run directory that has one") from None
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise CannotCheck(f"{file}:{number}: {error}; docs/verify/histories.md describes the format") from None
+    return History(list(operations.values()), faults)
+
+
+class _Tag(msgspec.Struct):
+    type: str = "operation"
+
+
+_OPERATION: Final = msgspec.json.Decoder(Operation)
+
+
+def _decode(line: bytes) -> Operation | Fault | None:
     try:
-        return msgspec.json.Decoder(kind).decode_lines(text)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
-        raise CannotCheck(_first_fault(path, text, kind)) from None
-
-
-def _first_fault(path: Path, text: bytes, kind: type[Line]) -> str:
-    decode = msgspec.json.Decoder(kind).decode
-    for number, line in enumerate(text.split(b"\n"), 1):
         try:
-            if line.strip():
-                decode(line)
-        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            return f"{path}:{number}: {error}"
-    return f"{path}: not lines of JSON"
+            return _OPERATION.decode(line)
+        except msgspec.ValidationError:
+            if msgspec.json.decode(line, type=_Tag).type != "fault":
+                raise
+            return msgspec.json.decode(line, type=Fault)
+    except msgspec.DecodeError as error:
+        is_cut_short = not line.endswith(b"\n") and is_truncated(line, error)
+        if is_cut_short or line.isspace():
+            return None
+        raise
+
+
+def _completed(one: Operation, other: Operation) -> Operation:
+    """Of the two lines of an operation, the one that has its outcome."""
+    is_same = (one.client, one.function, one.key) == (other.client, other.function, other.key)
+    for pending, completed in ((one, other), (other, one)):
+        if is_same and pending.outcome == "unknown" and pending.return_us is None:
+            return completed
+    raise ValueError(f"two operations have the id {one.id}")

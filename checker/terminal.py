@@ -24,6 +24,11 @@ def printable(text: str) -> str:
     return "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
 
 
+def one_line(text: str) -> str:
+    """The printable text, with spaces for newlines."""
+    return printable(text).replace("\n", " ")
+
+
 class StatusLine:
     """Where progress is written. It bypasses `sys.stderr`, whose lock a forked child could inherit while it is held."""
 
@@ -42,7 +47,7 @@ class StatusLine:
         """Replace the line on a terminal."""
         with self._lock, suppress(OSError):
             columns = os.get_terminal_size(self._STDERR).columns or 80
-            line = printable(text).replace("\n", " ")[: columns - 1]
+            line = one_line(text)[: columns - 1]
             self._write(f"{self._ERASE}{line}\r")
             self._is_shown = True
 

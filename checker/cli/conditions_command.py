@@ -11,7 +11,7 @@ from rich.table import Table
 from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.replay.conditions import Part, evaluated, parts
-from checker.run_file import RunFile, manifest_of, read_run_file
+from checker.run_file import RunFile, manifest_of
 from checker.terminal import Terminal, echo, echo_json
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -56,7 +56,7 @@ def conditions_command(
             for number, run in enumerate(runs, start=1):
                 progress.notify(f"{run}, {number} of {len(runs)}")
                 own = places.intersection(evaluated(tool, spec, run, timeout_s=timeout_s))
-                reached.append((read_run_file(run), own))
+                reached.append((RunFile.read(run), own))
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None

@@ -10,11 +10,11 @@ import typer
 from checker.cli.conditions_command import conditions_command
 from checker.cli.exit_codes import EXIT_CODES
 from checker.cli.explore_command import explore_command
+from checker.cli.history_command import history_command
 from checker.cli.model_command import model_command
 from checker.cli.verify_command import verify_command
 from checker.cli.weaken_command import weaken_command
 from checker.errors import unexpected
-from checker.history.command import history_command
 from checker.new_spec.command import new_spec_command
 from checker.progress import Progress
 from checker.signals import stop_signals

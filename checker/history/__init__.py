@@ -1,17 +1,15 @@
-"""Judges what clients saw of any system against a consistency model. It needs no spec and no trace.
+"""Checks what clients saw of any system against a consistency model. It needs no spec and no trace.
 
-See docs/verify/histories.md.
+    check = check_history(find_model("register"), read_history(run), deadline_s=60)
 
-    history = read_history(run)
-    verdict = judge(find_model("register"), history, deadline_s=60)
-    write_reports(verdict, history, run)
-    print(as_text(verdict))
-
-history.py has the format, model.py what a model provides, models/ the built-in ones, and judging.py keeps the deadline.
+model.py has what a model provides, and catalog.py finds every model. The names below are all that a model of your own
+needs; see docs/verify/histories.md.
 """
 
 from checker.history.catalog import find_model
-from checker.history.history import (
+from checker.history.model import Model, Signature, TracedRun, check_history
+from checker.history.sequential import SequentialModel
+from checker.operations import (
     HISTORY_FILE,
     Fault,
     History,
@@ -21,14 +19,12 @@ from checker.history.history import (
     read_history,
     write_history,
 )
-from checker.history.judging import judge
-from checker.history.model import Model, Signature
-from checker.history.sequential import SequentialModel
-from checker.history.verdict import Anomaly, Verdict
+from checker.verdict import Anomaly, Check
 
 __all__ = [
     "HISTORY_FILE",
     "Anomaly",
+    "Check",
     "Fault",
     "History",
     "Model",
@@ -36,10 +32,10 @@ __all__ = [
     "Outcome",
     "SequentialModel",
     "Signature",
-    "Verdict",
+    "TracedRun",
+    "check_history",
     "encode_line",
     "find_model",
-    "judge",
     "read_history",
     "write_history",
 ]

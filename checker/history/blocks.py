@@ -1,27 +1,29 @@
-"""Judges what clients saw of a block device, block by block. docs/verify/block-devices.md explains the promises.
+"""Checks what clients saw of a block device, block by block. docs/verify/block-devices.md explains the promises.
 
 Each write stores its own number, so a read identifies the writes that it saw. A read is wrong if, for one of those,
 there is evidence that the block had other content after that write had ended and before the read began. Each promise
-adds one kind of evidence. Concurrent and unanswered requests may take effect in any order, so no honest device is
-accused.
+adds one kind of evidence. Concurrent and unanswered requests may take effect in any order, so there are no false
+positives.
 """
 
 import math
 from bisect import bisect_right
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from enum import StrEnum
 from typing import Final, Literal
 
 import msgspec
 
-from checker.verdict import HistoryFault
+from checker.history.model import Model
+from checker.operations import Operation
+from checker.verdict import RUN, Anomaly, Check
 
-Kind = Literal["read", "write", "zero", "trim", "flush"]
+RequestKind = Literal["read", "write", "zero", "trim", "flush"]
 ZEROS, GARBAGE = 0, -1
 
 
-class Claim(StrEnum):
+class Guarantee(StrEnum):
     """Promises that only some devices make."""
 
     ATOMIC_BLOCKS = "atomic-blocks"
@@ -37,18 +39,19 @@ PROMISES: Final[dict[str, str]] = {
     "reads-never-go-back": "content that a read saw replaced does not return",
     "flush": "a write that was answered before a flush survives",
     "fua": "a write with FUA survives",
-    Claim.ATOMIC_BLOCKS: "a block of 4 KiB is never torn",
-    Claim.PREFIX: "if a write survives, so do all that were answered before it",
-    Claim.STABLE_READS: "what was read survives",
-    Claim.TRIM_ZEROES: "a trimmed block reads as zeros",
-    Claim.WRITE_THROUGH: "every write that was answered survives",
+    Guarantee.ATOMIC_BLOCKS: "a block of 4 KiB is never torn",
+    Guarantee.PREFIX: "if a write survives, so do all that were answered before it",
+    Guarantee.STABLE_READS: "what was read survives",
+    Guarantee.TRIM_ZEROES: "a trimmed block reads as zeros",
+    Guarantee.WRITE_THROUGH: "every write that was answered survives",
 }
-OF_VOLUMES: Final = frozenset(Claim) - {Claim.WRITE_THROUGH}
-"""What Amberio's volumes claim by every protocol."""
+_TESTED_BY: Final[dict[str, str]] = {"flush": "flush", "fua": "fua", Guarantee.TRIM_ZEROES: "trim"}
+"""The requests without which a promise is not put to the test; for the other promises, reads."""
+_ARGUMENTS: Final = ("session", "block", "count", "fua", "is_instant")
 
 
-class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """One line of a history. A `session` is a client's connections from one break to the next.
+class BlockRequest(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """The typed view of an operation. A `session` is a client's connections from one break to the next.
 
     `return_us` is None if the request failed or got no answer. `seen` has, for each block that was read, the numbers of
     the writes in its sectors. `is_instant`: it read a snapshot, or a device that nobody was writing to.
@@ -56,7 +59,7 @@ class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     number: int = 0
     session: int
-    kind: Kind
+    kind: RequestKind
     block: int = 0
     count: int = 0
     fua: bool = False
@@ -69,54 +72,109 @@ class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
     def ended(self) -> float:
         return math.inf if self.return_us is None else self.return_us
 
+    @staticmethod
+    def of(operation: Operation) -> "BlockRequest":
+        """The inverse of `as_operation`. Raises CannotCheck."""
+        return_us = operation.return_us if operation.outcome == "ok" else None
+        fields = {"number": operation.id, "kind": operation.function, "seen": operation.result or []}
+        times = {"invoke_us": operation.invoke_us, "return_us": return_us}
+        return operation.decode(BlockRequest, operation.argument, fields, times)
+
+    def as_operation(self) -> Operation:
+        """The line of the history. A request that got an error may still have changed blocks."""
+        return Operation(
+            id=self.number,
+            client=f"session {self.session}",
+            function=self.kind,
+            argument={name: getattr(self, name) for name in _ARGUMENTS},
+            result=self.seen or None,
+            outcome="unknown" if self.return_us is None else "ok",
+            invoke_us=self.invoke_us,
+            return_us=self.return_us,
+        )
+
     def __str__(self) -> str:
-        if not self.number:
-            return "the zeros at the start"
         blocks = f" of blocks {self.block} to {self.block + self.count - 1}" if self.count else ""
-        until = "no answer" if self.return_us is None else f"{self.return_us / 1000:.3f} ms"
         what = f"{self.kind} {self.number}{blocks}{' with FUA' if self.fua else ''}"
-        return f"{what} in session {self.session}, {self.invoke_us / 1000:.3f} ms to {until}"
+        return what + (": no response" if self.return_us is None else "")
 
 
-_START: Final = Request(session=-1, kind="zero", invoke_us=-1, return_us=-1)
-Evidence = tuple[str, tuple[Request, ...]]
+_START: Final = BlockRequest(session=-1, kind="zero", invoke_us=-1, return_us=-1)
+Evidence = tuple[str, tuple[BlockRequest, ...]]
 """A promise, and the requests by which it rules a value out."""
 
 
-def judge(history: Sequence[Request], claims: Collection[Claim]) -> list[HistoryFault]:
+class BlockDevice(Model):
+    """An anomaly is a broken promise. The name lists the guarantees, as in `blocks:prefix,stable-reads`."""
+
+    promise = "A block device keeps what was flushed or written with FUA, and reads see earlier writes."
+    per_key = False
+
+    def __init__(self, guarantees: Collection[Guarantee]) -> None:
+        self.name = f"blocks:{','.join(sorted(guarantees))}".removesuffix(":")
+        self._guarantees = guarantees
+
+    def check(self, operations: Sequence[Operation]) -> list[Anomaly]:
+        return find_anomalies([BlockRequest.of(each) for each in operations], self._guarantees)
+
+    def describe(self, operation: Operation) -> str:
+        return str(BlockRequest.of(operation))
+
+
+def promise_checks(history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> list[Check]:
+    """One check for each promise, and RUN, which is unchecked if most requests failed."""
+    anomalies = find_anomalies(history, guarantees)
+    completed = Counter[str]("fua" if each.fua else each.kind for each in history if each.return_us is not None)
+    checks = []
+    for name, promise in PROMISES.items():
+        own = [anomaly for anomaly in anomalies if anomaly.name == name]
+        is_made = not isinstance(name, Guarantee) or name in guarantees
+        observations = completed[_TESTED_BY.get(name, "read")] if is_made else 0
+        reasons = [] if own or observations else ["not tried" if is_made else "not claimed"]
+        model = BlockDevice(guarantees).name
+        checks.append(Check(str(name), own, reasons, promise, observations, is_required=not reasons, model=model))
+    failed = len(history) - completed.total()
+    counts = ", ".join(f"{count:,} {kind}" for kind, count in sorted(completed.items()))
+    reasons = [f"{failed} of {len(history)} requests failed"] if failed > completed.total() else []
+    note = f"completed: {counts or 'nothing'}; failed or cut off: {failed:,}"
+    return [*checks, Check(RUN, reasons=reasons, notes=[note])]
+
+
+def find_anomalies(history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> list[Anomaly]:
     """The first breach of each promise in each block. Blocks that were never written must be zeros."""
-    whole = _History(history, claims)
-    by_block = defaultdict[int, list[Request]](list)
+    whole = _History(history, guarantees)
+    by_block = defaultdict[int, list[BlockRequest]](list)
     for request in sorted(history, key=lambda each: each.invoke_us):
         for block in range(request.block, request.block + request.count):
             by_block[block].append(request)
-    faults: dict[tuple[int, str], HistoryFault] = {}
+    anomalies: dict[tuple[int, str], Anomaly] = {}
     for block in sorted(by_block):
-        for rule, requests in _Block(block, by_block[block], whole).breaches():
-            text = "\n  ".join((f"broken: {PROMISES[rule]}", *map(str, requests)))
-            faults.setdefault((block, rule), HistoryFault(key=f"block {block}", rule=str(rule), text=text))
-    return list(faults.values())
+        for promise, requests in _Block(block, by_block[block], whole).breaches():
+            text = f"broken: {PROMISES[promise]}" + ("; the read saw the initial zeros" if _START in requests else "")
+            witness = tuple(each.as_operation() for each in requests if each is not _START)
+            anomalies.setdefault((block, promise), Anomaly(str(promise), text, witness, f"block {block}"))
+    return list(anomalies.values())
 
 
 class _History:
-    """What the judgement of one block needs to know of the others."""
+    """What the check of one block needs to know of the others."""
 
-    def __init__(self, history: Sequence[Request], claims: Collection[Claim]) -> None:
-        self.claims = claims
-        self._flushes = defaultdict[int, list[Request]](list)
+    def __init__(self, history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> None:
+        self.guarantees = guarantees
+        self._flushes = defaultdict[int, list[BlockRequest]](list)
         for request in sorted(history, key=lambda each: each.invoke_us):
             if request.kind == "flush":
                 self._flushes[request.session].append(request)
         writes = {each.number: each for each in history if each.kind == "write"}
-        self.latest_seen: dict[tuple[int, int], Request] = {}
+        self.latest_seen: dict[tuple[int, int], BlockRequest] = {}
         """By read and session: the session's last write that the read saw, in any block."""
         for read in history:
-            if read.is_instant and Claim.PREFIX in claims:
+            if read.is_instant and Guarantee.PREFIX in guarantees:
                 seen = (writes[number] for numbers in read.seen for number in numbers if number in writes)
                 for write in sorted(seen, key=lambda each: each.invoke_us):
                     self.latest_seen[read.number, write.session] = write
 
-    def flush_between(self, change: Request, read: Request) -> Request | None:
+    def flush_between(self, change: BlockRequest, read: BlockRequest) -> BlockRequest | None:
         """A flush that covers the change, and ended before the read began."""
         flushes = self._flushes[change.session]
         first = bisect_right(flushes, change.ended, key=lambda flush: flush.invoke_us)
@@ -126,7 +184,7 @@ class _History:
 class _Block:
     """The requests that touch one block, in the order of their invocation."""
 
-    def __init__(self, block: int, requests: Sequence[Request], whole: _History) -> None:
+    def __init__(self, block: int, requests: Sequence[BlockRequest], whole: _History) -> None:
         self._whole = whole
         self._requests = requests
         self._seen = {each.number: each.seen[block - each.block] for each in requests if each.seen}
@@ -142,8 +200,8 @@ class _Block:
         """Each with the write that was seen first, and the read last."""
         for read in self._requests:
             seen = self._seen.get(read.number, ())
-            if len(seen) > 1 and Claim.ATOMIC_BLOCKS in self._whole.claims:
-                yield Claim.ATOMIC_BLOCKS, (*(self._writes[each] for each in seen if each in self._writes), read)
+            if len(seen) > 1 and Guarantee.ATOMIC_BLOCKS in self._whole.guarantees:
+                yield Guarantee.ATOMIC_BLOCKS, (*(self._writes[each] for each in seen if each in self._writes), read)
             for value in seen:
                 source = self._source(value, read)
                 if source is None:
@@ -151,14 +209,14 @@ class _Block:
                 elif (evidence := self._against(source, value, read)) is not None:
                     yield evidence[0], (source, *evidence[1], read)
 
-    def _source(self, value: int, read: Request) -> Request | None:
+    def _source(self, value: int, read: BlockRequest) -> BlockRequest | None:
         """The change that explains a value best: the one that may have taken effect last."""
         sources = [each for each in self._erasures if value == ZEROS or (self._is_vague(each) and each.return_us)]
         sources += [self._writes[value]] if value in self._writes else []
         begun = (each for each in sources if each.invoke_us <= read.ended)
         return max(begun, key=lambda each: self._ended[each.number], default=None)
 
-    def _against(self, source: Request, value: int, read: Request) -> Evidence | None:
+    def _against(self, source: BlockRequest, value: int, read: BlockRequest) -> Evidence | None:
         ended = self._ended[source.number]
         for later in self._requests[bisect_right(self._requests, ended, key=lambda each: each.invoke_us) :]:
             if later.invoke_us > read.ended:
@@ -171,35 +229,35 @@ class _Block:
                 return evidence
         return None
 
-    def _by_change(self, change: Request, read: Request) -> Evidence | None:
+    def _by_change(self, change: BlockRequest, read: BlockRequest) -> Evidence | None:
         """Why the read must reflect this change."""
         if change.ended < read.invoke_us:
             if change.session == read.session:
-                return Claim.TRIM_ZEROES if change.kind == "trim" else "reads-see-writes", (change,)
+                return Guarantee.TRIM_ZEROES if change.kind == "trim" else "reads-see-writes", (change,)
             if change.fua:
                 return "fua", (change,)
             if (flush := self._whole.flush_between(change, read)) is not None:
                 return "flush", (change, flush)
-            if Claim.WRITE_THROUGH in self._whole.claims:
-                return Claim.WRITE_THROUGH, (change,)
+            if Guarantee.WRITE_THROUGH in self._whole.guarantees:
+                return Guarantee.WRITE_THROUGH, (change,)
         survivor = self._whole.latest_seen.get((read.number, change.session))
-        return (Claim.PREFIX, (change, survivor)) if survivor and change.ended < survivor.invoke_us else None
+        return (Guarantee.PREFIX, (change, survivor)) if survivor and change.ended < survivor.invoke_us else None
 
-    def _by_read(self, earlier: Request, value: int, ended: float, read: Request) -> Evidence | None:
+    def _by_read(self, earlier: BlockRequest, value: int, ended: float, read: BlockRequest) -> Evidence | None:
         """Why a value that was written by `ended` cannot follow what an earlier read saw."""
         if earlier.ended >= read.invoke_us or value in self._seen[earlier.number]:
             return None
         if earlier.session == read.session:
             return "reads-never-go-back", (earlier,)
         newer = self._seen_whole(earlier)
-        if Claim.STABLE_READS in self._whole.claims and newer is not None and ended < newer.invoke_us:
-            return Claim.STABLE_READS, (newer, earlier)
+        if Guarantee.STABLE_READS in self._whole.guarantees and newer is not None and ended < newer.invoke_us:
+            return Guarantee.STABLE_READS, (newer, earlier)
         return None
 
-    def _seen_whole(self, read: Request) -> Request | None:
+    def _seen_whole(self, read: BlockRequest) -> BlockRequest | None:
         seen = self._seen.get(read.number, [])
         return self._writes.get(seen[0]) if len(seen) == 1 else None
 
-    def _is_vague(self, change: Request) -> bool:
+    def _is_vague(self, change: BlockRequest) -> bool:
         """Does it leave the block's content undefined?"""
-        return change.kind == "trim" and Claim.TRIM_ZEROES not in self._whole.claims
+        return change.kind == "trim" and Guarantee.TRIM_ZEROES not in self._whole.guarantees

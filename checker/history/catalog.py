@@ -7,10 +7,43 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
+from checker.history.amberio.model import VOLUME_GUARANTEES, Generations
+from checker.history.blocks import BlockDevice, Guarantee
+from checker.history.cycles import Isolation
 from checker.history.model import Model
-from checker.history.models import BUILT_IN
+from checker.history.models.append import AppendLists
+from checker.history.models.bank import Bank
+from checker.history.models.counter import Counter
+from checker.history.models.lock import Lease, Lock
+from checker.history.models.queues import AtLeastOnceQueue, FifoQueue, UnorderedQueue
+from checker.history.models.registers import CasRegister, Register
+from checker.history.models.sets import GrowOnlySet
+from checker.history.models.watch import Watch
+from checker.history.s3.model import S3Bucket
+from checker.operations import Operation
 
 ENTRY_POINTS: Final = "amberio.models"
+_MODELS: Final[tuple[Model, ...]] = (
+    Register(),
+    CasRegister(),
+    Counter(),
+    GrowOnlySet(),
+    FifoQueue(),
+    UnorderedQueue(),
+    AtLeastOnceQueue(),
+    Lock(),
+    Lease(),
+    Bank(),
+    Watch(),
+    S3Bucket(),
+    BlockDevice(()),
+    Generations(),
+    *map(AppendLists, Isolation),
+)
+BUILT_IN: Final = {model.name: model for model in _MODELS} | {
+    "append": AppendLists(Isolation.SERIALIZABLE),
+    "volume": BlockDevice(VOLUME_GUARANTEES),
+}
 
 
 def model_names() -> list[str]:
@@ -22,6 +55,9 @@ def find_model(name: str) -> Model:
     """The model of this name, or the `MODEL` of the file if the name ends in ".py". Raises CannotCheck."""
     if name in BUILT_IN:
         return BUILT_IN[name]
+    family, _, guarantees = name.partition(":")
+    if family == "blocks" and set(guarantees.split(",")) <= set(Guarantee):
+        return BlockDevice([Guarantee(each) for each in guarantees.split(",")])
     is_file = name.endswith(".py")
     if not (Path(name).is_file() if is_file else name in model_names()):
         raise CannotCheck(f"there is no model {name!r}; name a Python file, or one of {', '.join(model_names())}")
@@ -34,3 +70,11 @@ def find_model(name: str) -> Model:
     model = copy.copy(found)
     model.name = name  # the verdict says how to find it again
     return model
+
+
+def describe(model_name: str, operation: Operation) -> str:
+    """An operation in the words of its model, if that is built in and can decode it. No other model is loaded."""
+    try:
+        return BUILT_IN[model_name.partition(":")[0]].describe(operation)
+    except (KeyError, CannotCheck):
+        return str(operation)

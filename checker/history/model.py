@@ -1,11 +1,26 @@
-"""What a consistency model provides. `judge` does the rest: validation, splitting by key, the deadline, the verdict."""
+"""What a consistency model provides, and `check_history`, which does the rest: validation, keys and the deadline."""
 
+import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, ClassVar, NamedTuple
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, ClassVar, Final, NamedTuple
 
-from checker.history.history import Operation
-from checker.history.verdict import Anomaly
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.history.deadline import within
+from checker.operations import History, Operation, read_history
+from checker.trace.load import Traces
+from checker.trace.manifest import Manifest
+from checker.verdict import HISTORY, Anomaly, Check, Status
+
+EXAMPLES_MAX: Final = 5  # anomalies of one name that a verdict describes
+REASONS_MAX: Final = 10
+NO_EVIDENCE: Final = "no successful operation saw the effect of another, so the history shows nothing"
 
 Value = int | str
 
@@ -20,17 +35,27 @@ class Signature(NamedTuple):
     result: Any = Any
 
 
+class TracedRun(NamedTuple):
+    """A run that has traces beside its history."""
+
+    directory: Path
+    manifest: Manifest
+    traces: Traces
+
+
 class Model(ABC):
     """A promise to clients, and how to find out whether a history breaks it.
 
     `promise` is one sentence for the report. `functions` is the vocabulary; if it is empty, anything passes.
-    If `per_key` is true, keys are independent objects, and `check` is called for each.
+    If `per_key` is true, keys are independent objects, and `check` is called for each. With `uses_traces`,
+    `checker history` calls `check_run` for a run that has traces, as `checker verify` always does.
     """
 
     name: str = ""
     promise: str = ""
     functions: ClassVar[Mapping[str, Signature]] = {}
     per_key: ClassVar[bool] = True
+    uses_traces: ClassVar[bool] = False
 
     @abstractmethod
     def check(self, operations: Sequence[Operation]) -> Iterable[Anomaly]:
@@ -38,8 +63,16 @@ class Model(ABC):
 
         Yield each as soon as it is found: at the deadline the check is killed, and what it has yielded is kept. It
         may run in a forked process, so changes to `self` are lost, and it may be started again for the same key, so it
-        must be deterministic. Raise CannotCheck to leave the key undecided.
+        must be deterministic. Raise CannotCheck to leave the key unchecked.
         """
+
+    def check_run(self, run: TracedRun) -> list[Check]:
+        """Check a run's history. Override it to compare the history with the traces. Raises CannotCheck."""
+        return [check_history(self, read_history(run.directory))]
+
+    def describe(self, operation: Operation) -> str:
+        """An operation in one line, for reports."""
+        return str(operation)
 
     def is_evidence(self, operation: Operation) -> bool:
         """Whether an "ok" operation saw the effect of another. A history without any such is never accepted."""
@@ -48,3 +81,122 @@ class Model(ABC):
     def observations(self, operations: Sequence[Operation]) -> int:
         """How many of a key's "ok" operations are evidence."""
         return sum(map(self.is_evidence, operations))
+
+
+class _Repeated(NamedTuple):
+    """An anomaly that is only counted."""
+
+    name: str
+    key: str
+
+
+class _Finished(NamedTuple):
+    key: str
+    observations: int
+
+
+class _GivenUp(NamedTuple):
+    reason: str
+
+
+_Progress = Anomaly | _Repeated | _Finished | _GivenUp
+
+
+def check_history(model: Model, history: History, deadline_s: float | None = None) -> Check:
+    """Check a history within so many seconds, which its keys share; without a deadline, in this process, to the end.
+
+    A malformed operation, an error in the model and the deadline are reasons in the result, not exceptions.
+    """
+    by_key = defaultdict[str, list[Operation]](list)
+    for operation in history.operations:
+        by_key[operation.key if model.per_key else ""].append(operation)
+    counts = Counter[str]()
+    smallest_first = sorted(by_key.items(), key=lambda item: len(item[1]))
+    tasks = [partial(_steps, model, key, own, counts) for key, own in smallest_first]
+    outcomes = dict(Counter(map(attrgetter("outcome"), history.operations)))
+    progress: list[_Progress] = []
+    try:
+        for step in (step for task in tasks for step in task()) if deadline_s is None else within(deadline_s, tasks):
+            if deadline_s is not None and isinstance(step, Anomaly):
+                counts[step.name] += 1  # for the next process; the current one counts in its own copy
+            progress.append(step)
+    except CannotCheck as error:
+        progress.insert(0, _GivenUp(str(error)))
+    return _result(model, progress, sorted(by_key), outcomes)
+
+
+def _steps(model: Model, key: str, operations: list[Operation], counts: Counter[str]) -> Iterator[_Progress]:
+    """Check one key. `counts` has the anomalies of all keys so far, by name."""
+    operations.sort(key=attrgetter("invoke_us"))
+    place = f"key {key}: " if key else ""
+    try:
+        _validate(model, operations)
+        for anomaly in model.check(operations):
+            counts[anomaly.name] += 1
+            yield _tidy(anomaly, key) if counts[anomaly.name] <= EXAMPLES_MAX else _Repeated(anomaly.name, key)
+        yield _Finished(key, model.observations([each for each in operations if each.outcome == "ok"]))
+    except CannotCheck as error:
+        yield _GivenUp(f"{place}{error}")
+    except (Exception, SystemExit) as error:  # the model may be a user's
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        yield _GivenUp(f"{place}the model raised {error!r} at {frame.filename}:{frame.lineno}")
+
+
+def _tidy(anomaly: Anomaly, key: str) -> Anomaly:
+    witness = sorted(
+        {each.id: each for each in anomaly.witness}.values(), key=lambda each: (each.invoke_us, str(each.id))
+    )
+    return msgspec.structs.replace(anomaly, witness=tuple(witness), key=key or anomaly.key)
+
+
+def _validate(model: Model, operations: Sequence[Operation]) -> None:
+    by_function = defaultdict[str, list[Operation]](list)
+    for each in operations:
+        if each.outcome == "ok" and (each.return_us is None or each.return_us < each.invoke_us):
+            raise CannotCheck(f"{each} has return_us {each.return_us}; it must be at least invoke_us, {each.invoke_us}")
+        by_function[each.function].append(each)
+    if not model.functions:
+        return
+    for function, own in by_function.items():
+        if function not in model.functions:
+            raise CannotCheck(f"{own[0]} is not in this model, which has {', '.join(model.functions)}")
+        signature = model.functions[function]
+        _check_type(own, "argument", signature.argument)
+        _check_type([each for each in own if each.outcome == "ok"], "result", signature.result)
+
+
+def _check_type(operations: Sequence[Operation], field: str, expected: Any) -> None:
+    if expected is Any:
+        return
+    values = list(map(attrgetter(field), operations))
+    try:
+        msgspec.convert(values, list[expected])
+    except msgspec.ValidationError:
+        for operation, value in zip(operations, values, strict=True):
+            try:
+                msgspec.convert(value, expected)
+            except msgspec.ValidationError as error:
+                raise CannotCheck(f"{operation} has a wrong {field}: {error}") from None
+
+
+def _result(model: Model, progress: Sequence[_Progress], all_keys: Sequence[str], outcomes: dict[str, int]) -> Check:
+    finished = [step for step in progress if isinstance(step, _Finished)]
+    found = [step for step in progress if isinstance(step, (Anomaly, _Repeated))]
+    reasons = [step.reason for step in progress if isinstance(step, _GivenUp)]
+    observations = sum(step.observations for step in finished)
+    if not (observations or found or reasons):
+        reasons.append(NO_EVIDENCE)
+    keys: dict[str, Status] = dict.fromkeys(all_keys, "unchecked")
+    keys.update((step.key, "accepted") for step in finished if observations)
+    keys.update((step.key if model.per_key else "", "refused") for step in found)
+    return Check(
+        HISTORY,
+        model=model.name or type(model).__name__,
+        promise=model.promise,
+        anomalies=sorted((step for step in found if isinstance(step, Anomaly)), key=lambda each: len(each.witness)),
+        anomaly_counts=dict(Counter(step.name for step in found)),
+        reasons=reasons[:REASONS_MAX],
+        outcomes=outcomes,
+        observations=observations,
+        keys=keys,
+    )

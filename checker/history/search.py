@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from checker.errors import CannotCheck
-from checker.history.history import Operation
+from checker.operations import Operation
 
 CONFIGURATIONS_MAX: Final = 3_000_000  # bounds memory
 ILLEGAL: Final = object()
@@ -31,8 +31,8 @@ class Configuration(NamedTuple):
     """A state, the ids of the "ok" operations placed before their level, and those of the "unknown" ones placed."""
 
     state: Hashable
-    early: frozenset[int] = frozenset()
-    used: frozenset[int] = frozenset()
+    early: frozenset[int | str] = frozenset()
+    used: frozenset[int | str] = frozenset()
 
 
 class OverBudget(CannotCheck):
@@ -48,7 +48,7 @@ class Search:
         self._machine = machine
         self._budget = budget
         self._running = list(_running(self.certain, by_invocation))
-        self._seen = defaultdict[int, dict[tuple[Hashable, frozenset[int]], list[frozenset[int]]]](dict)
+        self._seen = defaultdict[int, dict[tuple[Hashable, frozenset[int | str]], list[frozenset[int | str]]]](dict)
         self._uncertain = defaultdict[str, list[Operation]](list)  # equal requests are interchangeable
         for each in by_invocation:
             if each.outcome == "unknown" and not machine.is_eager(each):

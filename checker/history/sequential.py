@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from checker.history.history import Operation, brief
 from checker.history.model import Model
 from checker.history.search import ILLEGAL, Configuration, Machine, OverBudget, Search
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 WITNESS_LEVELS: Final = 24  # how many operations a witness reaches back
 SHRINK_BUDGET: Final = 10_000  # configurations, for each attempt to drop an operation from a witness

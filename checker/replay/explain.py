@@ -17,7 +17,7 @@ from checker.replay.replay import Replay
 from checker.tla.tla_source import Source
 from checker.trace.causes import CauseFault
 from checker.trace.load import Event, spelled
-from checker.verdict import Conjunct, Refusal
+from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 
 EXPLAINED_MAX: Final = 5
 """How many refusals are explained in full; each takes a TLC of its own, a second or two."""
@@ -27,6 +27,14 @@ BRIEF_EVENTS_MAX: Final = 200_000
 
 CAUSES_MAX: Final = 12
 """How many of the events that led to a refused one are named."""
+
+CONTEXTS_MAX: Final = 8
+EVENTS_BEFORE: Final = 24
+EVENTS_AFTER: Final = 4
+"""So many refused events come with so many events around them, which the report draws."""
+
+NOT_A_STEP: Final = "not-a-step"
+"""The name of the anomaly if TLC refused the event, and not a rule on causes, an invariant or a property."""
 
 SHOWN_CHARACTERS_MAX: Final = 400
 """Longer values are cut in the text; verdict.json has them in full."""
@@ -44,7 +52,7 @@ class Found:
     fault: CauseFault | None
 
 
-def explain(replay: Replay, refused: Sequence[Found]) -> list[Refusal]:
+def explain(replay: Replay, refused: Sequence[Found]) -> list[Anomaly]:
     """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
     modules = replay.driver.source
     explanations = dict(_explanations(replay, modules, refused))
@@ -57,7 +65,10 @@ def explain(replay: Replay, refused: Sequence[Found]) -> list[Refusal]:
     for number, probed in zip(unclear, probe(replay, modules, list(unclear.values())), strict=True):
         if probed.conjuncts or not evaluated[number].conjuncts:
             evaluated[number] = probed
-    return [_refusal(replay, found, evaluated.get(number, Evaluated())) for number, found in enumerate(refused)]
+    return [
+        _refusal(replay, found, evaluated.get(number, Evaluated()), number < CONTEXTS_MAX)
+        for number, found in enumerate(refused)
+    ]
 
 
 def _explanations(replay: Replay, modules: Source, refused: Sequence[Found]) -> Iterator[tuple[int, Explanation]]:
@@ -77,7 +88,7 @@ def _is_clear(evaluated: Evaluated) -> bool:
     return any(each.holds is False and not each.text.startswith("\\E") for each in evaluated.conjuncts)
 
 
-def _refusal(replay: Replay, found: Found, evaluated: Evaluated) -> Refusal:
+def _refusal(replay: Replay, found: Found, evaluated: Evaluated, with_context: bool) -> Anomaly:
     behaviour, fault = replay.behaviour(found.key), found.fault
     position = fault.position if fault is not None else found.place
     event = replay.traces.event(behaviour[position or 0])
@@ -94,20 +105,31 @@ def _refusal(replay: Replay, found: Found, evaluated: Evaluated) -> Refusal:
         *_lines("what led there, newest first", [_one_line(replay, earlier) for earlier in led_there]),
         *([f"  {evaluated.note}"] if evaluated.note else []),
     ]
-    return Refusal(
-        key=event.key,
-        event=event.id,
+    refused = RefusedEvent(
+        id=event.id,
+        action=event.kind,
+        position=0 if position is None else position + 1,
+        time_ms=event.time_ms,
         file=event.file,
         line=event.line,
-        position=0 if position is None else position + 1,
-        action=event.kind,
-        text="\n".join(lines),
-        rule=fault.rule if fault is not None else "",
         conjuncts=evaluated.conjuncts,
         causes=[earlier.id for earlier in led_there],
         state=evaluated.state,
         enabled=evaluated.enabled,
+        context=list(_context(replay, found.key, position or 0)) if with_context else [],
     )
+    return Anomaly(fault.rule if fault is not None else NOT_A_STEP, "\n".join(lines), key=event.key, event=refused)
+
+
+def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:
+    """The events around a position of a key's behaviour, and the causes of the event there."""
+    behaviour = replay.behaviour(key)
+    causes = replay.traces.causes_of(behaviour[position])
+    for place, index in enumerate(behaviour[: position + EVENTS_AFTER + 1]):
+        if place >= position - EVENTS_BEFORE or index in causes:
+            event = replay.traces.event(index)
+            fields = {name: _cut(spelled(value)) for name, value in event.fields.items()}
+            yield ShownEvent(event.id, event.node, event.kind, event.time_ms, event.cause, fields)
 
 
 def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:

@@ -1,9 +1,34 @@
-"""The report: a verdict and its run as one self-contained HTML file, to be understood in ten seconds.
+"""The reports of any verdict: a text summary, verdict.json, JUnit XML, and one self-contained HTML page.
 
-evidence.py reads the run, timeline.py and closeup.py lay out the pictures, the templates draw them, and page.py
-assembles the page.
+For the page, evidence.py reads the run, timeline.py lays out the pictures, and page.py fills the templates.
 """
 
-from checker.report.page import write
+from pathlib import Path
+from typing import Final
 
-__all__ = ["write"]
+import msgspec
+
+from checker.operations import History
+from checker.report.evidence import gather
+from checker.report.page import as_html
+from checker.report.summary import as_junit, as_text, echo_verdict
+from checker.untrusted import replace_file, require_regular_files
+from checker.verdict import VERDICT_FILE, Verdict
+
+__all__ = ["JUNIT_FILE", "REPORT_FILE", "as_junit", "as_text", "echo_verdict", "write_reports"]
+
+REPORT_FILE: Final = "report.html"
+JUNIT_FILE: Final = "junit.xml"
+
+
+def write_reports(verdict: Verdict, run: Path, folder: Path | None = None, history: History | None = None) -> None:
+    """Write verdict.json, junit.xml and report.html into the run's directory, or into a folder, which is created.
+
+    Pass the run's history if it has been read already. Raises CannotCheck if the run is not safe to read, and OSError.
+    """
+    folder = folder or run
+    folder.mkdir(parents=True, exist_ok=True)
+    replace_file(folder / VERDICT_FILE, msgspec.json.format(msgspec.json.encode(verdict), indent=1))
+    replace_file(folder / JUNIT_FILE, as_junit(verdict))
+    require_regular_files(run)
+    replace_file(folder / REPORT_FILE, as_html(verdict, gather(run, history)).encode())

@@ -71,6 +71,11 @@ class TimeAxis:
         share = (at_us - self.start_us) / max(self.end_us - self.start_us, 1)
         return round(self.left + (self.right - self.left) * min(max(share, 0.0), 1.0), 1)
 
+    def extent(self, start_us: int, end_us: int | None) -> tuple[float, float]:
+        """The x and the width of an interval, which is never too narrow to see. None is the end of the axis."""
+        x = self.x(start_us)
+        return x, max(round((self.right if end_us is None else self.x(end_us)) - x, 1), 2.0)
+
     def ticks_us(self, wanted: int = 9) -> list[int]:
         """About `wanted` round times."""
         span_us = max(self.end_us - self.start_us, 1)

@@ -1,115 +1,206 @@
-"""The whole run in one picture: faults as bands over the lanes of their nodes, events as ticks, operations as bars."""
+"""Lays out the pictures of a report: the whole run, the witness of an anomaly, and what led to a refused event."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
-from checker.operations import Operation
-from checker.report.evidence import Evidence, Fault, TraceEvent
-from checker.report.picture import Dot, Label, Line, Picture, Rect, TimeAxis, seconds
+from checker.operations import Fault, History, Operation
+from checker.report.evidence import Evidence
+from checker.report.picture import Dot, Label, Line, Picture, Rect, TimeAxis
+from checker.verdict import Anomaly, RefusedEvent, ShownEvent
 
 WIDTH: Final = 1180.0
-LEFT: Final = 96.0
-TOP: Final = 26.0
+LEFT: Final = 130.0
+RIGHT: Final = WIDTH - 36
+LANE_HEIGHT: Final = 16.0
 NODE_HEIGHT: Final = 26.0
-CLIENT_HEIGHT: Final = 15.0
-GAP: Final = 12.0
-OPERATIONS_MAX: Final = 2500
-CLIENTS_MAX: Final = 24
+WITNESS_HEIGHT: Final = 34.0
+EVENT_HEIGHT: Final = 21.0
+BARS_MAX: Final = 2500
+LANES_MAX: Final = 40
+NEIGHBOURS_MAX: Final = 12
+CAPTION_CHARACTERS_MAX: Final = 76
+FIELDS_CHARACTERS_MAX: Final = 150
+VALUE_CHARACTERS_MAX: Final = 24
 HUES: Final = 6
-BAR_WIDTH_MIN: Final = 1.5
 
 
-def draw(evidence: Evidence, refused: Sequence[TraceEvent], suspects: Collection[str]) -> Picture:
-    """`refused` are events that no action accepts, `suspects` the ids of operations that history faults name."""
-    nodes = evidence.nodes()
-    operations = choose(evidence.operations, suspects)
-    clients = _clients(operations, suspects)
-    nodes_bottom = TOP + NODE_HEIGHT * len(nodes)
-    clients_top = nodes_bottom + GAP
-    bottom = clients_top + CLIENT_HEIGHT * len(clients)
-    picture = Picture(WIDTH, bottom + 22, "Timeline of the run: faults, events and operations over time")
-    axis = TimeAxis(0, _end_us(evidence), LEFT, WIDTH - 12)
-    axis.draw(picture, TOP, bottom)
-    lanes = {node: TOP + NODE_HEIGHT * number for number, node in enumerate(nodes)}
-    for node, y in lanes.items():
-        picture.labels.append(Label(LEFT - 10, y + NODE_HEIGHT / 2 + 4, node, "lane end"))
-        picture.lines.append(Line(LEFT, y + NODE_HEIGHT / 2, WIDTH - 12, y + NODE_HEIGHT / 2, "track"))
-    _draw_faults(picture, axis, evidence.faults, lanes, bottom)
-    for event in evidence.events:
-        if event.node in lanes:
-            x, y = axis.x(event.at_us), lanes[event.node]
-            css = "tick life" if event.kind in ("Start", "Stop", "Restart") else "tick"
-            picture.lines.append(Line(x, y + 7, x, y + NODE_HEIGHT - 7, css, f"{event.id} {event.kind}"))
-    rows = {client: clients_top + CLIENT_HEIGHT * number for number, client in enumerate(clients)}
-    for client, y in rows.items():
-        picture.labels.append(Label(LEFT - 10, y + CLIENT_HEIGHT - 4, client, "lane small end"))
-    for operation in operations:
-        if operation.client in rows:
-            picture.rects.append(bar(operation, axis, rows[operation.client] + 3, CLIENT_HEIGHT - 6, suspects))
-    for event in refused:
-        if event.node in lanes:
-            x, y = axis.x(event.at_us), lanes[event.node]
-            picture.lines.append(Line(x, TOP - 8, x, bottom, "refused"))
-            picture.dots.append(Dot(x, y + NODE_HEIGHT / 2, 5, "refused", f"refused: {event.id} {event.kind}"))
+def interval(start_us: int, end_us: int | None, digits: int = 6) -> str:
+    """Two times of the history's clock, in seconds."""
+    return f"{start_us / 1e6:.{digits}f} s to " + ("the end" if end_us is None else f"{end_us / 1e6:.{digits}f} s")
+
+
+def caller(operation: Operation) -> str:
+    """The client, and the node that it asked."""
+    return operation.client + (f" at {operation.node}" if operation.node else "")
+
+
+def faults_during(operations: Sequence[Operation], faults: Sequence[Fault]) -> list[Fault]:
+    """The faults that were in force at some time between the first and the last of these operations."""
+    start_us, end_us = _span(operations)
+    return [each for each in faults if each.start_us <= end_us and (each.end_us is None or each.end_us >= start_us)]
+
+
+class Timeline:
+    """Draws a run over time: faults as bands, events as ticks, operations as bars.
+
+    `sample` has the operations that are drawn: as many unknown ones as fit, and every n-th of the others. `hues` has
+    the colour of each function.
+    """
+
+    def __init__(self, evidence: Evidence, describe: Callable[[Operation], str]) -> None:
+        operations = evidence.history.operations
+        unknown = [each for each in operations if each.outcome == "unknown"]
+        known = [each for each in operations if each.outcome != "unknown"]
+        self.sample = unknown[:: 2 * len(unknown) // BARS_MAX + 1] + known[:: len(known) // BARS_MAX + 1]
+        self.hues = _hues(sorted({each.function for each in self.sample}))
+        self._evidence = evidence
+        self._fault_hues = _hues(map(_kind, evidence.history.faults))
+        self._describe = describe
+
+    def draw_run(self, anomalies: Sequence[Anomaly]) -> Picture:
+        """One lane for each node and each client, with the operations and events of these anomalies marked."""
+        evidence, faults = self._evidence, self._evidence.history.faults
+        suspects = [operation for anomaly in anomalies for operation in anomaly.witness]
+        clients = list(dict.fromkeys(each.client for each in (*suspects, *self.sample)))[:LANES_MAX]
+        clients.sort(key=lambda client: (len(client), client))
+        nodes = sorted({*evidence.run.nodes, *(event.node for event in evidence.events)})
+        times_us = [at_us for fault in faults for at_us in (fault.start_us, fault.end_us)]
+        if evidence.run.epoch_ms_at_zero_us is not None or not self.sample:
+            times_us += [evidence.at_us(event.time_ms) for event in evidence.events]
+        axis = TimeAxis(*_span([*suspects, *self.sample], times_us), LEFT, RIGHT)
+        height = NODE_HEIGHT * len(nodes) + LANE_HEIGHT * len(clients)
+        picture, top = self._frame(axis, faults, height, "Faults, events and operations over time")
+        for row, node in enumerate(nodes):
+            self._draw_node(picture, axis, node, top + NODE_HEIGHT * (row + 0.5), anomalies)
+        for row, client in enumerate(clients):
+            y = top + NODE_HEIGHT * len(nodes) + LANE_HEIGHT * row
+            picture.labels.append(Label(LEFT - 10, y + 12, client, "lane small end"))
+            for operations in (self.sample, suspects):
+                own = (each for each in operations if each.client == client)
+                picture.rects += [self._bar(each, axis, y + 3, operations is suspects) for each in own]
+        return picture
+
+    def draw_witness(self, anomaly: Anomaly) -> Picture:
+        """One captioned row for each operation of the witness, and for the nearest others on its key."""
+        history, witness = self._evidence.history, anomaly.witness[-LANES_MAX:]
+        rows = sorted((*witness, *_neighbours(anomaly, history)), key=lambda each: each.invoke_us)
+        axis, height = TimeAxis(*_span(rows), LEFT, RIGHT), WITNESS_HEIGHT * len(rows)
+        picture, top = self._frame(axis, faults_during(rows, history.faults), height, "The operations of the anomaly")
+        for row, operation in enumerate(rows):
+            y = top + WITNESS_HEIGHT * row
+            bar = self._bar(operation, axis, y + 19, operation in witness)
+            x, css = (bar.x, "id") if bar.x < (LEFT + RIGHT) / 2 else (bar.x + bar.width, "id end")
+            picture.rects.append(bar)
+            picture.labels.append(Label(LEFT - 10, y + 28, operation.client, "lane end"))
+            picture.labels.append(Label(x, y + 14, _cut(self._describe(operation), CAPTION_CHARACTERS_MAX), css))
+        return picture
+
+    def _frame(self, axis: TimeAxis, faults: Sequence[Fault], height: float, describes: str) -> tuple[Picture, float]:
+        """A picture with its axis and a lane for each kind of fault, and the y at which `height` is left free."""
+        lanes = {kind: LANE_HEIGHT * row for row, kind in enumerate(dict.fromkeys(map(_kind, faults)))}
+        top = LANE_HEIGHT * len(lanes) + 4
+        picture = Picture(WIDTH, top + height + 22, describes)
+        axis.draw(picture, 0, top + height)
+        picture.labels += [Label(LEFT - 10, y + 12, kind, "fault end") for kind, y in lanes.items()]
+        for fault in faults:
+            band = self._band(fault, axis, lanes[_kind(fault)] + 1, LANE_HEIGHT - 2, "band")
+            picture.rects += [self._band(fault, axis, top, height, "shade"), band]
+            picture.labels.append(Label(band.x + 3, band.y + 11, str(fault).removeprefix(_kind(fault)), "fault"))
+        return picture, top
+
+    def _draw_node(self, picture: Picture, axis: TimeAxis, node: str, y: float, anomalies: Sequence[Anomaly]) -> None:
+        evidence = self._evidence
+        picture.labels.append(Label(LEFT - 10, y + 4, node, "lane end"))
+        picture.lines.append(Line(LEFT, y, RIGHT, y, "track"))
+        for fault in evidence.history.faults:
+            if node in (fault.nodes or sum(fault.links, ())):
+                picture.rects.append(self._band(fault, axis, y - NODE_HEIGHT / 2 + 2, NODE_HEIGHT - 4, "band"))
+        for event in (each for each in evidence.events if each.node == node):
+            x, title = axis.x(evidence.at_us(event.time_ms)), f"{node}.{event.incarnation}.{event.seq} {event.event}"
+            picture.lines.append(Line(x, y - 6, x, y + 6, "tick start" if event.seq == 1 else "tick", title))
+        for refused in (each.event for each in anomalies if each.event and each.event.id.startswith(f"{node}.")):
+            x = axis.x(evidence.at_us(refused.time_ms))
+            picture.lines.append(Line(x, 0, x, picture.height - 22, "refused"))
+            picture.dots.append(Dot(x, y, 5, "refused", f"refused: {refused.id} {refused.action}"))
+
+    def _band(self, fault: Fault, axis: TimeAxis, y: float, height: float, css: str) -> Rect:
+        x, width = axis.extent(fault.start_us, fault.end_us)
+        title = f"{fault}, {interval(fault.start_us, fault.end_us)}; {fault.detail}"
+        return Rect(x, y, width, height, f"{css} {self._fault_hues[_kind(fault)]}", title)
+
+    def _bar(self, operation: Operation, axis: TimeAxis, y: float, is_suspect: bool) -> Rect:
+        x, width = axis.extent(operation.invoke_us, operation.return_us)
+        colour = "suspect" if is_suspect else self.hues.get(operation.function, "hue0")
+        title = f"{operation.key} {self._describe(operation)}, {interval(operation.invoke_us, operation.return_us)}"
+        return Rect(x, y, width, 10, f"op {colour} {operation.outcome}", title.strip())
+
+
+def draw_refusal(refused: RefusedEvent) -> Picture:
+    """One row for each event of the context, one column for each node, and lines from each event to its causes."""
+    rows, top = refused.context, 26.0
+    nodes = sorted({event.node for event in rows})
+    column = min(64.0, 420.0 / len(nodes))
+    x_of = {node: 30 + column * number for number, node in enumerate(nodes)}
+    text_x, bottom = 30 + column * len(nodes), top + EVENT_HEIGHT * len(rows)
+    points = {event.id: (x_of[event.node], top + EVENT_HEIGHT * (row + 0.5)) for row, event in enumerate(rows)}
+    causes = next(event.cause for event in rows if event.id == refused.id)
+    omitted = _constant_fields(rows)
+    picture = Picture(WIDTH, bottom + 6, "What led to the refused event, and what came after it")
+    for node, x in x_of.items():
+        picture.labels.append(Label(x, 16, node, "lane middle"))
+        picture.lines.append(Line(x, top, x, bottom, "track"))
+    for event in rows:
+        x, y = points[event.id]
+        role = "refused" if event.id == refused.id else "cause" if event.id in causes else ""
+        if role:
+            picture.rects.append(Rect(0, y - EVENT_HEIGHT / 2 + 1, WIDTH, EVENT_HEIGHT - 2, f"row {role}"))
+        picture.lines += [Line(*points[cause], x, y, f"edge {role}") for cause in event.cause if cause in points]
+        picture.dots.append(Dot(x, y, 5 if role else 4, f"event {role}", f"{event.id} {event.kind}"))
+        picture.labels.append(Label(text_x, y + 4, event.id, "id"))
+        picture.labels.append(Label(text_x + 96, y + 4, event.kind, f"kind {role}"))
+        picture.labels.append(Label(text_x + 186, y + 4, _fields(event, omitted), "fields"))
     return picture
 
 
-def bar(operation: Operation, axis: TimeAxis, y: float, height: float, suspects: Collection[str]) -> Rect:
-    """An operation from invoke to return; if its outcome is unknown, the bar extends to the end."""
-    x = axis.x(operation.invoke_us)
-    end = axis.right if operation.return_us is None else axis.x(operation.return_us)
-    css = f"op {operation.kind} {operation.outcome}" + (" suspect" if operation.id in suspects else "")
-    return Rect(x, y, max(round(end - x, 1), BAR_WIDTH_MIN), height, css, describe(operation))
+def _constant_fields(rows: Sequence[ShownEvent]) -> set[str]:
+    """The fields that have the same value in every row, so that showing them explains nothing."""
+    values: dict[str, list[str]] = {}
+    for event in rows:
+        for name, value in event.fields.items():
+            values.setdefault(name, []).append(value)
+    return {name for name, seen in values.items() if len(seen) > 2 and len(set(seen)) == 1}
 
 
-def describe(operation: Operation) -> str:
-    """An operation in one line."""
-    generation = f" generation {operation.generation}" if operation.generation is not None else ""
-    condition = "" if operation.condition == "none" else f" if {operation.condition}"
-    status = f" ({operation.status})" if operation.status else ""
-    until = "never" if operation.return_us is None else seconds(operation.return_us)
-    return (
-        f"{operation.id} {operation.kind} {operation.path}{condition}: {operation.outcome}{generation}{status}, "
-        f"{seconds(operation.invoke_us)} to {until}"
-    )
+def _fields(event: ShownEvent, omitted: Collection[str]) -> str:
+    shown = (f"{name} {_cut(text, VALUE_CHARACTERS_MAX)}" for name, text in event.fields.items() if name not in omitted)
+    return _cut("   ".join(shown), FIELDS_CHARACTERS_MAX)
 
 
-def choose(operations: Sequence[Operation], suspects: Collection[str]) -> list[Operation]:
-    """About OPERATIONS_MAX operations at most: as many suspect and unknown ones as fit, and every n-th of the rest."""
-    notable = [each for each in operations if each.id in suspects or each.outcome == "unknown"][: OPERATIONS_MAX // 2]
-    ids = {each.id for each in notable}
-    rest = [each for each in operations if each.id not in ids]
-    step = max(1, -(-len(rest) // (OPERATIONS_MAX - len(notable))))
-    return notable + rest[::step]
+def _neighbours(anomaly: Anomaly, history: History) -> list[Operation]:
+    start_us, end_us = _span(anomaly.witness)
+    ids = {each.id for each in anomaly.witness}
+
+    def distance_us(operation: Operation) -> int:
+        return max(start_us - operation.invoke_us, (operation.return_us or operation.invoke_us) - end_us, 0)
+
+    others = (each for each in history.operations if anomaly.key and each.key == anomaly.key and each.id not in ids)
+    near = (each for each in others if distance_us(each) <= end_us - start_us)
+    return sorted(near, key=distance_us)[:NEIGHBOURS_MAX]
 
 
-def _clients(operations: Sequence[Operation], suspects: Collection[str]) -> list[str]:
-    names = sorted({operation.client for operation in operations})
-    suspected = {operation.client for operation in operations if operation.id in suspects}
-    kept = sorted(names, key=lambda name: name not in suspected)[:CLIENTS_MAX]
-    return sorted(kept)
+def _span(operations: Sequence[Operation], more_us: Iterable[int | None] = ()) -> tuple[int, int]:
+    ends_us = (at_us for each in operations for at_us in (each.invoke_us, each.return_us))
+    times_us = [at_us for at_us in (*ends_us, *more_us) if at_us is not None]
+    return min(times_us, default=0), max(times_us, default=0)
 
 
-def _end_us(evidence: Evidence) -> int:
-    ends = [int((evidence.run.duration_s or 0) * 1e6), 1]
-    ends += [operation.return_us or operation.invoke_us for operation in evidence.operations]
-    ends += [fault.end_us for fault in evidence.faults]
-    if evidence.run.epoch_ms_at_zero_us is not None:
-        ends += [event.at_us for event in evidence.events]
-    return max(ends)
+def _hues(names: Iterable[str]) -> dict[str, str]:
+    return {name: f"hue{number % HUES}" for number, name in enumerate(dict.fromkeys(names))}
 
 
-def _draw_faults(
-    picture: Picture, axis: TimeAxis, faults: Sequence[Fault], lanes: dict[str, float], bottom: float
-) -> None:
-    hues = {name: number % HUES for number, name in enumerate(dict.fromkeys(fault.nemesis for fault in faults))}
-    for fault in faults:
-        x, width = axis.x(fault.start_us), max(axis.x(fault.end_us) - axis.x(fault.start_us), 2.0)
-        hue = f"hue{hues[fault.nemesis]}"
-        title = f"{fault.name}: {seconds(fault.start_us)} to {seconds(fault.end_us)}; {fault.probe}"
-        picture.rects.append(Rect(x, TOP, width, bottom - TOP, f"shade {hue}", title))
-        hit = fault.nodes or sorted({node for link in fault.links for node in link})
-        for node in hit:
-            if node in lanes:
-                picture.rects.append(Rect(x, lanes[node] + 2, width, NODE_HEIGHT - 4, f"band {hue}", title))
-        picture.labels.append(Label(x + 2, TOP - 8, fault.name + ("" if fault.bit else " (did not bite)"), "fault"))
+def _kind(fault: Fault) -> str:
+    return fault.kind or fault.name
+
+
+def _cut(text: str, characters_max: int) -> str:
+    return text if len(text) <= characters_max else text[: characters_max - 1] + "…"

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 
 PATH = "a/b"
 CONDITIONS = ("absent", "exists", "etag_is", "etag_is_not", "generation_is")
@@ -49,7 +49,7 @@ class Register:
     head: Head = Head()
     recent: tuple[tuple[str, Head], ...] = ()
 
-    def apply(self, operation: Operation) -> tuple["Register", Operation]:
+    def apply(self, operation: ObjectOperation) -> tuple["Register", ObjectOperation]:
         head = self.head
         if operation.kind == "list":
             paths = [(PATH, head.generation)] if head.generation else []
@@ -78,7 +78,7 @@ class Register:
         return Register(after, (*self.recent, (after.write_id, after))), self._answer(operation, 201, after)
 
     @staticmethod
-    def _answer(operation: Operation, status: int, head: Head) -> Operation:
+    def _answer(operation: ObjectOperation, status: int, head: Head) -> ObjectOperation:
         sha256 = sha256_of(head.write_id) if head.live and operation.kind == "get" else operation.sha256
         return msgspec.structs.replace(
             operation,
@@ -98,15 +98,15 @@ class _Client:
     name: str
     free_at: int = 0
     count: int = 0
-    finished: list[Operation] = field(default_factory=list)
+    finished: list[ObjectOperation] = field(default_factory=list)
 
 
 @st.composite
-def honest_histories(draw: st.DrawFn, operations_max: int = 25, refusals: bool = True) -> list[Operation]:
+def honest_histories(draw: st.DrawFn, operations_max: int = 25, refusals: bool = True) -> list[ObjectOperation]:
     """The recorded history of clients of a correct register, in the order of their invokes."""
     small = st.integers(0, 12)
     clients = [_Client(f"c{number}") for number in range(draw(st.integers(1, 4)))]
-    planned: list[Operation] = []
+    planned: list[ObjectOperation] = []
     attempts: list[tuple[int, int]] = []  # (when it takes effect, which operation)
     etags = [etag_of(f"c{client}-{count}") for client in range(2) for count in range(1, 4)]
     for number in range(draw(st.integers(1, operations_max))):
@@ -139,14 +139,16 @@ def honest_histories(draw: st.DrawFn, operations_max: int = 25, refusals: bool =
     return _execute(planned, attempts)
 
 
-def _plan(draw: st.DrawFn, kind: str, client: _Client, invoke_us: int, etags: list[str], refusals: bool) -> Operation:
+def _plan(
+    draw: st.DrawFn, kind: str, client: _Client, invoke_us: int, etags: list[str], refusals: bool
+) -> ObjectOperation:
     write_id = f"{client.name}-{client.count}" if kind in ("put", "delete") else None
     condition, etag, generation = "none", None, None
     if write_id and refusals:
         condition = draw(st.sampled_from(["none", "none", *CONDITIONS]))
         etag = draw(st.sampled_from(etags)) if condition.startswith("etag") else None
         generation = draw(st.integers(0, 4)) if condition == "generation_is" else None
-    return Operation(
+    return ObjectOperation(
         client=client.name,
         op=client.count,
         kind=kind,  # type: ignore[arg-type]
@@ -162,7 +164,7 @@ def _plan(draw: st.DrawFn, kind: str, client: _Client, invoke_us: int, etags: li
     )
 
 
-def _execute(planned: Sequence[Operation], attempts: list[tuple[int, int]]) -> list[Operation]:
+def _execute(planned: Sequence[ObjectOperation], attempts: list[tuple[int, int]]) -> list[ObjectOperation]:
     """Carry out all attempts in order; an operation's answer is that of its last attempt."""
     register = Register()
     answered = list(planned)
@@ -184,7 +186,7 @@ def _execute(planned: Sequence[Operation], attempts: list[tuple[int, int]]) -> l
 
 
 @st.composite
-def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Operation]:
+def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[ObjectOperation]:
     """Puts and gets with arbitrary answers; most such histories are wrong, in every possible way."""
     history = []
     for number in range(draw(st.integers(1, operations_max))):
@@ -196,7 +198,7 @@ def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Operat
         match draw(st.sampled_from(["put", "put_absent", "unknown", "get", "get"])):
             case "get":
                 written = draw(st.sampled_from([f"w{other}" for other in range(operations_max)]))
-                operation = Operation(
+                operation = ObjectOperation(
                     **common,
                     kind="get",
                     return_us=return_us,
@@ -208,7 +210,7 @@ def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Operat
                     sha256=sha256_of(written) if generation else None,
                 )
             case "unknown":
-                operation = Operation(
+                operation = ObjectOperation(
                     **common,
                     kind="put",
                     return_us=None,
@@ -217,7 +219,7 @@ def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Operat
                     sha256=sha256_of(write_id),
                 )
             case kind:
-                operation = Operation(
+                operation = ObjectOperation(
                     **common,
                     kind="put",
                     return_us=return_us,
@@ -234,7 +236,7 @@ def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Operat
     return history
 
 
-def explainable(history: Sequence[Operation]) -> bool:
+def explainable(history: Sequence[ObjectOperation]) -> bool:
     """Is there an order of these operations that respects real time, and in which a register gives these answers?"""
 
     def search(left: frozenset[int], register: Register) -> bool:
@@ -259,5 +261,5 @@ def explainable(history: Sequence[Operation]) -> bool:
     return search(frozenset(range(len(history))), Register())
 
 
-def _return_us(operation: Operation) -> float:
+def _return_us(operation: ObjectOperation) -> float:
     return float("inf") if operation.return_us is None else operation.return_us

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from checker.operations import ListedVersion, Operation
+from checker.history.amberio.operations import ListedVersion, ObjectOperation
 from checker.tests.honest_register import etag_of, sha256_of
 
 PATHS = ("b/k", "b/l")
@@ -51,7 +51,7 @@ class Path:
         self.generation += len(kept) < len(self.versions)
         self.versions = kept
 
-    def refuses(self, operation: Operation) -> bool:
+    def refuses(self, operation: ObjectOperation) -> bool:
         body = self.current.body
         match operation.condition:
             case "absent":
@@ -64,7 +64,7 @@ class Path:
                 return False
 
 
-def _applied(paths: dict[str, Path], asked: Operation) -> Operation:
+def _applied(paths: dict[str, Path], asked: ObjectOperation) -> ObjectOperation:
     """Carry out an operation, and return the answer."""
     path = paths.get(asked.path, Path(True))
     if asked.kind == "list":
@@ -106,10 +106,10 @@ def _applied(paths: dict[str, Path], asked: Operation) -> Operation:
 
 
 @st.composite
-def honest_histories(draw: st.DrawFn, operations_max: int = 12) -> list[Operation]:
+def honest_histories(draw: st.DrawFn, operations_max: int = 12) -> list[ObjectOperation]:
     """The operations of clients that each do one thing, on paths that either all keep versions or all do not."""
     keeps = draw(st.booleans())
-    asked: list[tuple[int, Operation]] = []
+    asked: list[tuple[int, ObjectOperation]] = []
     for number in range(draw(st.integers(1, operations_max))):
         kind = draw(st.sampled_from(KINDS))
         invoke_us = draw(st.integers(0, 40))
@@ -118,7 +118,7 @@ def honest_histories(draw: st.DrawFn, operations_max: int = 12) -> list[Operatio
         is_lost = is_write and draw(st.integers(0, 5)) == 0
         condition = draw(st.sampled_from(["none", "none", "absent", "exists", "etag_is"])) if kind == "put" else "none"
         name = f"c{number}"
-        operation = Operation(
+        operation = ObjectOperation(
             client=name,
             op=1,
             kind={"get_version": "get", "delete_version": "delete"}.get(kind, kind),  # type: ignore[arg-type]
@@ -137,7 +137,7 @@ def honest_histories(draw: st.DrawFn, operations_max: int = 12) -> list[Operatio
         )
         asked.append((effect_us + (draw(st.integers(0, 30)) if is_lost else 0), operation))
     paths = {path: Path(keeps) for path in PATHS}
-    applied: list[Operation] = []
+    applied: list[ObjectOperation] = []
     for _, operation in sorted(asked, key=lambda pair: pair[0]):
         if operation.outcome == "unknown":
             if draw(st.booleans()):

@@ -4,10 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from checker.report.page import render
+from checker.report.evidence import gather
+from checker.report.page import as_html
 from checker.tests.conftest import LockRun
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
-from checker.verdict import Conjunct, Refusal, Verdict
+from checker.tests.support import event_of, refusals_of
+from checker.verdict import Anomaly, Conjunct, Verdict
 from checker.verify import Options, verify
 
 pytestmark = pytest.mark.gate
@@ -69,19 +71,22 @@ def verdict(tmp_path_factory: pytest.TempPathFactory) -> Verdict:
     return verify(write_log(tmp_path_factory.mktemp("relay"), lines), Options(RELAY / "relay.toml", jvms=1))
 
 
-def refusal_of(verdict: Verdict, story: str) -> Refusal:
-    return next(refusal for refusal in verdict.refused if refusal.key == story)
+def refusal_of(verdict: Verdict, story: str) -> Anomaly:
+    return next(refusal for refusal in refusals_of(verdict) if refusal.key == story)
 
 
 def first_false(verdict: Verdict, story: str) -> Conjunct:
-    return next(conjunct for conjunct in refusal_of(verdict, story).conjuncts if conjunct.holds is False)
+    return next(conjunct for conjunct in event_of(refusal_of(verdict, story)).conjuncts if conjunct.holds is False)
 
 
 def test_honest_stories_are_accepted_and_corrupted_ones_refused_at_their_line(verdict: Verdict) -> None:
-    assert (verdict.reasons, verdict.canary) == ([], True)
-    assert {refusal.key for refusal in verdict.refused} == set(STORIES)
-    for refusal in verdict.refused:
-        assert f'"corrupted": "{refusal.key}"' in Path(refusal.file).read_text().splitlines()[refusal.line - 1]
+    assert (verdict.reasons, verdict.replay.canary) == ([], True)
+    assert {refusal.key for refusal in refusals_of(verdict)} == set(STORIES)
+    for refusal in refusals_of(verdict):
+        assert (
+            f'"corrupted": "{refusal.key}"'
+            in Path(event_of(refusal).file).read_text().splitlines()[event_of(refusal).line - 1]
+        )
         assert first_false(verdict, refusal.key)
 
 
@@ -92,7 +97,7 @@ def test_behaviours_are_cut_at_snapshots(verdict: Verdict) -> None:
 def test_the_primed_conjunct_that_fails_is_named_with_the_variables_in_it(verdict: Verdict) -> None:
     false = first_false(verdict, "segment")
     assert (false.text, false.left, false.right) == ("e.term = (term[e.node])'", "6", "5")
-    assert refusal_of(verdict, "segment").state == {"term": "(a: 4, b: 0, c: 0)"}
+    assert event_of(refusal_of(verdict, "segment")).state == {"term": "(a: 4, b: 0, c: 0)"}
 
 
 def test_a_false_guard_is_shown_with_the_arguments_of_its_action(verdict: Verdict) -> None:
@@ -100,7 +105,7 @@ def test_a_false_guard_is_shown_with_the_arguments_of_its_action(verdict: Verdic
 
 
 def test_the_nearest_message_in_a_bag_is_shown(verdict: Verdict) -> None:
-    *_, choice, false = refusal_of(verdict, "bag").conjuncts
+    *_, choice, false = event_of(refusal_of(verdict, "bag")).conjuncts
     assert "nearest" in choice.text and "from: a" in choice.text and "to: b" in choice.text
     assert (false.text, false.left, false.right) == ("m.term = e.msg.term", "1", "9")
     assert first_false(verdict, "member").differences[1:] == ["at [term]: left 9, right 1"]
@@ -110,8 +115,8 @@ def test_the_nearest_message_in_a_bag_is_shown(verdict: Verdict) -> None:
 def test_only_what_differs_is_printed(verdict: Verdict, tmp_path: Path) -> None:
     assert first_false(verdict, "snapshot").differences == ["at [a]: left 2, right 5"]
     assert first_false(verdict, "set of nodes").differences == ["only right has {c}"]
-    assert "left:" not in refusal_of(verdict, "snapshot").text
-    assert "<div>at [a]: left 2, right 5</div>" in render(verdict, tmp_path)
+    assert "left:" not in refusal_of(verdict, "snapshot").explanation
+    assert "<div>at [a]: left 2, right 5</div>" in as_html(verdict, gather(tmp_path))
 
 
 @pytest.mark.parametrize(("term", "expected"), [(49, 3), pytest.param(51, 1, marks=pytest.mark.deep)])
@@ -119,8 +124,8 @@ def test_a_state_that_violates_an_invariant_refuses_the_run(tmp_path: Path, term
     log = write_log(tmp_path, [line("a", "Boot", term), *raises(50, 53)])
     [refusal] = verify(
         log, Options(write_manifest(tmp_path, UNSPLIT | {"[spec]": "[spec]\ncheck_next = false"}))
-    ).refused
-    assert (refusal.rule, refusal.line) == ("invariant", expected) and "Bounded" in refusal.text
+    ).anomalies
+    assert (refusal.name, event_of(refusal).line) == ("invariant", expected) and "Bounded" in refusal.explanation
 
 
 @pytest.mark.deep
@@ -128,8 +133,8 @@ def test_one_global_behaviour_is_replayed_by_several_tlcs(tmp_path: Path, monkey
     monkeypatch.setattr("checker.replay.replay.BATCH_EVENTS_MIN", 5)
     log = write_log(tmp_path, [*BOOT, *raises(1, 5), dump(5), *raises(6, 12)])
     verdict = verify(log, Options(write_manifest(tmp_path, UNSPLIT), jvms=2))
-    assert (verdict.status, verdict.traces, verdict.coverage["Dump"]["all"]) == ("accepted", 1, 1)
-    assert verdict.distinct_states == (9 + 1) + (8 + 1) + 4 + 2  # the two segments, and the canary of each
+    assert (verdict.status, verdict.replay.traces, verdict.replay.coverage["Dump"]["all"]) == ("accepted", 1, 1)
+    assert verdict.replay.distinct_states == (9 + 1) + (8 + 1) + 4 + 2  # the two segments, and the canary of each
 
 
 @pytest.mark.deep

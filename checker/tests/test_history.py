@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 
 from checker.errors import CannotCheck
-from checker.history.amberio import check, check_operations, unjudged
 from checker.history.amberio.forgetting import Forgotten, forgotten
-from checker.operations import Operation
+from checker.history.amberio.model import check_operations, find_anomalies, limitations
+from checker.history.amberio.operations import ObjectOperation
 from checker.tests.honest_register import (
     PATH,
     arbitrary_histories,
@@ -20,6 +20,7 @@ from checker.tests.honest_register import (
     honest_histories,
     sha256_of,
 )
+from checker.tests.support import witness_ids
 from checker.trace import manifest as manifests
 
 REGISTER = manifests.read(Path(__file__).parents[2] / "spec" / "register.toml")
@@ -30,25 +31,27 @@ REGISTER = manifests.read(Path(__file__).parents[2] / "spec" / "register.toml")
 
 @settings(max_examples=400, deadline=None)
 @given(honest_histories())
-def test_what_a_correct_register_did_is_accepted(history: list[Operation]) -> None:
+def test_what_a_correct_register_did_is_accepted(history: list[ObjectOperation]) -> None:
     assert check_operations(history) == []
 
 
 @settings(max_examples=1000, deadline=None)
 @given(arbitrary_histories())
-def test_puts_and_gets_are_accepted_exactly_if_some_order_explains_them(history: list[Operation]) -> None:
+def test_puts_and_gets_are_accepted_exactly_if_some_order_explains_them(history: list[ObjectOperation]) -> None:
     assert (check_operations(history) == []) == explainable(history)
 
 
 # -- each rule --------------------------------------------------------------------------------------------------------
 
 
-def operation(client: str, invoke_us: int, return_us: int | None, **fields: Any) -> Operation:
+def operation(client: str, invoke_us: int, return_us: int | None, **fields: Any) -> ObjectOperation:
     fields = {"op": 1, "path": PATH, "outcome": "ok" if return_us is not None else "unknown", **fields}
-    return Operation(client=client, invoke_us=invoke_us, return_us=return_us, **fields)
+    return ObjectOperation(client=client, invoke_us=invoke_us, return_us=return_us, **fields)
 
 
-def put(client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any) -> Operation:
+def put(
+    client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any
+) -> ObjectOperation:
     shown = {} if generation is None else {"generation": generation, "deleted": False, "etag": etag_of(client)}
     given_fields = {"kind": "put", "write_id": client, "sha256": sha256_of(client), **shown, **fields}
     return operation(client, invoke_us, return_us, **given_fields)
@@ -56,23 +59,27 @@ def put(client: str, invoke_us: int, return_us: int | None, generation: int | No
 
 def delete(
     client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any
-) -> Operation:
+) -> ObjectOperation:
     shown = {} if generation is None else {"generation": generation, "deleted": True}
     return operation(client, invoke_us, return_us, **{"kind": "delete", "write_id": client, **shown, **fields})
 
 
-def get(client: str, invoke_us: int, return_us: int, generation: int, body_of: str = "", **fields: Any) -> Operation:
+def get(
+    client: str, invoke_us: int, return_us: int, generation: int, body_of: str = "", **fields: Any
+) -> ObjectOperation:
     shown: dict[str, Any] = {"generation": generation, "deleted": generation > 0 and not body_of}
     if body_of:
         shown |= {"etag": etag_of(body_of), "sha256": sha256_of(body_of)}
     return operation(client, invoke_us, return_us, **{"kind": "get", **shown, **fields})
 
 
-def listing(client: str, invoke_us: int, return_us: int, *paths: tuple[str, int], prefix: str = "a/") -> Operation:
+def listing(
+    client: str, invoke_us: int, return_us: int, *paths: tuple[str, int], prefix: str = "a/"
+) -> ObjectOperation:
     return operation(client, invoke_us, return_us, kind="list", path=prefix, paths=list(paths))
 
 
-def refused(write: Operation) -> Operation:
+def refused(write: ObjectOperation) -> ObjectOperation:
     return msgspec.structs.replace(write, outcome="failed", status=412)
 
 
@@ -259,9 +266,9 @@ WRONG = {
 @pytest.mark.parametrize("what", WRONG)
 def test_this_is_refused_naming_the_operations(what: str) -> None:
     history, rule, operations = WRONG[what]
-    faults = [fault for fault in check_operations(history) if fault.rule == rule]
-    assert [sorted(fault.operations) for fault in faults] == [sorted(operations)]
-    assert any(name in faults[0].text for name in operations)
+    faults = [fault for fault in check_operations(history) if fault.name == rule]
+    assert [sorted(witness_ids(fault)) for fault in faults] == [sorted(operations)]
+    assert any(name in faults[0].explanation for name in operations)
 
 
 RIGHT = {
@@ -335,35 +342,36 @@ def test_paths_are_judged_apart() -> None:
 # -- reading ----------------------------------------------------------------------------------------------------------
 
 
-def write_history(run: Path, *lines: object) -> Path:
+def write_history(run: Path, *operations: object) -> Path:
+    lines = (each.as_operation() if isinstance(each, ObjectOperation) else each for each in operations)
     (run / "history.ndjson").write_bytes(b"".join(msgspec.json.encode(line) + b"\n" for line in lines))
     return run
 
 
 def test_a_history_file_is_read_and_judged(tmp_path: Path) -> None:
-    assert check(write_history(tmp_path, W1, W2, get("r", 31, 40, 2, "w2"))) == []
-    assert len(check(write_history(tmp_path, W1, W2, get("r", 31, 40, 1, "w1")))) == 1
+    assert find_anomalies(write_history(tmp_path, W1, W2, get("r", 31, 40, 2, "w2"))) == []
+    assert len(find_anomalies(write_history(tmp_path, W1, W2, get("r", 31, 40, 1, "w1")))) == 1
 
 
 def test_a_run_without_a_history_cannot_be_checked(tmp_path: Path) -> None:
     with pytest.raises(CannotCheck, match=r"history\.ndjson"):
-        check(tmp_path)
+        find_anomalies(tmp_path)
 
 
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ({"client": "c"}, "missing required field"),
-        (msgspec.structs.asdict(W1) | {"return_us": None}, "w1/1 is ok but never returned"),
-        (msgspec.structs.asdict(W1) | {"invoke_us": 11}, "w1/1 returned before it was invoked"),
-        (msgspec.structs.asdict(W1) | {"outcome": "perhaps"}, "perhaps"),
+        ({"client": "c"}, "history.ndjson:2: .*missing required field"),
+        (msgspec.to_builtins(W1.as_operation()) | {"return_us": None}, "w1/1 is ok but never returned"),
+        (msgspec.to_builtins(W1.as_operation()) | {"invoke_us": 11}, "w1/1 returned before it was invoked"),
+        (msgspec.to_builtins(W1.as_operation()) | {"outcome": "perhaps"}, "history.ndjson:2: .*perhaps"),
     ],
 )
 def test_a_line_that_is_no_operation_cannot_be_checked_and_is_named(
     tmp_path: Path, line: object, expected: str
 ) -> None:
-    with pytest.raises(CannotCheck, match=rf"history\.ndjson:2: .*{expected}"):
-        check(write_history(tmp_path, W1, line))
+    with pytest.raises(CannotCheck, match=expected):
+        find_anomalies(write_history(tmp_path, W2, line))
 
 
 @pytest.mark.deep
@@ -387,13 +395,13 @@ def test_more_writes_may_be_unanswered_than_python_recurses_deep() -> None:
     count = sys.getrecursionlimit()
     unanswered = [put(f"u{number}", number, None) for number in range(count)]
     (fault,) = check_operations([*unanswered, get("r", count, count + 5, count + 1, "u0")])
-    assert fault.rule == "written-once"
+    assert fault.name == "written-once"
 
 
 def test_nothing_may_be_found_where_a_tombstone_was_if_it_was_forgotten() -> None:
     history = [*DELETED, get("r2", 60, 70, 0), listing("l1", 60, 70)]
     assert check_operations(history, FORGOT) == []
-    assert {fault.rule for fault in check_operations(history)} == {"real-time"}
+    assert {fault.name for fault in check_operations(history)} == {"real-time"}
 
 
 def test_generations_may_be_left_out_only_where_something_was_forgotten() -> None:
@@ -401,12 +409,12 @@ def test_generations_may_be_left_out_only_where_something_was_forgotten() -> Non
     history = [*DELETED, get("r2", 60, 70, 0), anew, get("r3", 95, 99, 5, "w2")]
     assert check_operations(history, FORGOT) == []
     made_three = {PATH: Forgotten((2,), frozenset({4}))}
-    assert "written-once" in {fault.rule for fault in check_operations(history, made_three)}
+    assert "written-once" in {fault.name for fault in check_operations(history, made_three)}
 
 
 def test_what_was_written_after_a_tombstone_is_not_lost_because_that_was_forgotten() -> None:
     history = [*DELETED, put("w2", 52, 55, 5), get("r2", 60, 70, 0)]
-    assert {fault.rule for fault in check_operations(history, FORGOT)} == {"real-time"}
+    assert {fault.name for fault in check_operations(history, FORGOT)} == {"real-time"}
 
 
 def test_what_traces_say_was_forgotten_is_read_from_them(tmp_path: Path) -> None:
@@ -431,7 +439,7 @@ def test_what_traces_say_was_forgotten_is_read_from_them(tmp_path: Path) -> None
 
 def test_errors_and_write_ids_that_are_not_looked_for_are_counted() -> None:
     failed = put("a", 0, 1, node="n1", outcome="failed", status=503, is_id_traced=False)
-    errors, ids = unjudged([failed, refused(put("b", 0, 1, node="n1"))], REGISTER.answers)
+    errors, ids = limitations([failed, refused(put("b", 0, 1, node="n1"))], REGISTER.answers)
     assert errors.startswith("1 of 2 answers are errors") and ids.startswith("1 writes have other ids")
 
 
@@ -442,11 +450,11 @@ def test_what_could_not_be_checked_is_counted_in_words() -> None:
         get("c", 3, 4, 1, "b"),
         get("d", 3, 4, 1, "b", node="n1"),
     ]
-    assert list(unjudged(operations, REGISTER.answers)) == [
+    assert list(limitations(operations, REGISTER.answers)) == [
         "1 operations had no answer, so their results could not be checked",
         "1 of 3 answers name no node, so they were not looked for in the traces",
     ]
-    assert list(unjudged(operations[1:], None)) == [
+    assert list(limitations(operations[1:], None)) == [
         "the manifest has no [answers], so 3 answers were not looked for in the traces"
     ]
-    assert list(unjudged(operations[3:], REGISTER.answers)) == []
+    assert list(limitations(operations[3:], REGISTER.answers)) == []

@@ -3,8 +3,7 @@
 import pytest
 
 from checker.history.amberio import archive
-from checker.history.amberio.archive import ArchiveEvent, Arrival
-from checker.run_file import ArchiveKeys
+from checker.history.amberio.archive import ArchiveEvent, ArchiveKeys, Arrival
 
 KEYS = ArchiveKeys("cluster/", "run/")
 

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from checker.history.amberio import clients
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 
-READ = Operation(
+READ = ObjectOperation(
     client="c", op=1, kind="get", path="k", invoke_us=10, return_us=20, outcome="ok", status=200, generation=1, after=0
 )
 SECOND = msgspec.structs.replace(READ, op=2, invoke_us=20, return_us=30, after=1)
@@ -30,7 +30,7 @@ def test_one_thing_after_the_other_is_accepted() -> None:
     ],
     ids=["first missing", "missing", "twice", "swapped", "too early", "nothing deleted", "failed with 200"],
 )
-def test_lines_that_one_client_cannot_have_written_are_refused(lines: list[Operation]) -> None:
+def test_lines_that_one_client_cannot_have_written_are_refused(lines: list[ObjectOperation]) -> None:
     assert clients.check(lines)
 
 

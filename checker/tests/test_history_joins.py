@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.amberio import check_operations
+from checker.history.amberio.model import check_operations
 from checker.tests.rules.joins import RIGHT, WRONG
 
 

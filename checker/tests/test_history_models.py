@@ -6,29 +6,33 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.cli.main import app
-from checker.errors import CannotCheck
-from checker.history import History, Operation, write_history
-from checker.history.amberio.models import Judgement, Recorded, judge
-from checker.run_file import RunFile
+from checker.history import Check, History, Operation, TracedRun, write_history
 from checker.tests.conftest import LockRun
 from checker.trace import manifest as manifests
 from checker.trace.load import load
+from checker.verify import check_traced_history
 
 Line = tuple[str, str, int | None, int, int | None]
 FIRST: Line = ("door", "write", 1, 0, 10)
 SECOND: Line = ("door", "write", 2, 20, 30)
+REGISTER = "from checker.history import find_model\nMODEL = find_model('register')"
 OWN = """
-from checker.history import find_model
-from checker.history.amberio.models import Judgement
-from checker.verdict import HistoryFault
+import sys
+from checker.history import Anomaly, Check
+from checker.history.models.registers import Register
 
-MODEL = find_model("register")
+class Own(Register):
+    def check_run(self, run):
+        return {}
 
-def refuses(recorded): return Judgement([HistoryFault(key="door", rule="fair", text="b never got its turn")])
-def crashes(recorded): return 1 / 0
-def exits(recorded): raise SystemExit(0)
-def forgets(recorded): pass
+MODEL = Own()
 """
+RESULTS = {
+    "refuses": '[Check("history", [Anomaly("fair", "b never got its turn", key=run.traces.keys[0])])]',
+    "crashes": "1 / 0",
+    "exits": "sys.exit(0)",
+    "forgets": "None",
+}
 
 
 def record(lock: LockRun, *lines: Line) -> None:
@@ -48,44 +52,48 @@ def record(lock: LockRun, *lines: Line) -> None:
         for number, (key, function, value, invoke_us, return_us) in enumerate(lines, 1)
     ]
     write_history(History(operations), lock.write() / "history.ndjson")
-    lock.manifest.with_name("own.py").write_text(OWN)
+    lock.manifest.with_name("own.py").write_text(REGISTER)
+    for name, result in RESULTS.items():
+        lock.manifest.with_name(f"{name}.py").write_text(OWN.format(result))
 
 
-def judged(lock: LockRun, model: str, *lines: Line) -> Judgement:
+def judged(lock: LockRun, model: str, *lines: Line) -> Check:
     record(lock, *lines)
     manifest = manifests.read(lock.manifest)
-    return judge(model, Recorded(lock.path, manifest, load(lock.path, manifest), RunFile()))
+    name = str(lock.manifest.with_name(model)) if model.endswith(".py") else model
+    (check,) = check_traced_history(TracedRun(lock.path, manifest, load(lock.path, manifest)), name)
+    return check
 
 
 @pytest.mark.parametrize("model", ["register", "own.py"])
 def test_a_linearizable_register_is_accepted(lock: LockRun, model: str) -> None:
-    assert not judged(lock, model, FIRST, SECOND, ("door", "read", 1, 25, 50)).faults
+    assert judged(lock, model, FIRST, SECOND, ("door", "read", 1, 25, 50)).status == "accepted"
 
 
 def test_a_stale_read_of_a_register_is_named_by_its_id(lock: LockRun) -> None:
-    (fault,) = judged(lock, "register", FIRST, SECOND, ("door", "read", 1, 40, 50)).faults
-    assert fault.key == "door" and "#3 read → 1" in fault.text
+    (fault,) = judged(lock, "register", FIRST, SECOND, ("door", "read", 1, 40, 50)).anomalies
+    assert fault.key == "door" and "#3 read → 1" in map(str, fault.witness)
 
 
 @pytest.mark.parametrize(
     ("model", "lines", "reason"),
     [
         ("register", [], "shows nothing"),
-        ("stack", [], "use generations, register, .* or FILE.py:FUNCTION"),
-        ("missing.py:refuses", [], "FileNotFoundError"),
-        ("own.py:crashes", [], "ZeroDivisionError"),
-        ("own.py:exits", [], "SystemExit"),
-        ("own.py:forgets", [], "return a Judgement"),
+        ("stack", [], "name a Python file, or one of register"),
+        ("missing.py", [], "there is no model"),
+        ("crashes.py", [], "ZeroDivisionError"),
+        ("exits.py", [], "SystemExit"),
+        ("forgets.py", [], "return a list of Check"),
     ],
 )
 def test_a_model_that_cannot_judge_gives_no_verdict(lock: LockRun, model: str, lines: list[Line], reason: str) -> None:
-    with pytest.raises(CannotCheck, match=reason):
-        judged(lock, model, *lines)
+    check = judged(lock, model, *lines)
+    assert check.status == "unchecked" and reason in check.reasons[0]
 
 
 def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRun) -> None:
     record(lock, FIRST)
-    lock.manifest.write_text('history = "own.py:refuses"\n' + lock.manifest.read_text())
+    lock.manifest.write_text('history = "refuses.py"\n' + lock.manifest.read_text())
     result = CliRunner().invoke(app, ["verify", str(lock.path), "--manifest", str(lock.manifest)])
     assert result.exit_code == 1 and "b never got its turn" in result.output
     assert "b never got its turn" in (lock.path / "report.html").read_text()
@@ -94,5 +102,5 @@ def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRu
 def test_the_model_in_the_manual_works(lock: LockRun) -> None:
     page = (Path(__file__).parents[2] / "docs/reference/manifests.md").read_text(encoding="utf-8")
     lock.manifest.with_name("fences.py").write_text(page.partition("```python")[2].partition("```")[0])
-    (fault,) = judged(lock, "fences.py:judge", FIRST, SECOND, FIRST).faults
-    assert fault.text == "1 was given twice"
+    (fault,) = judged(lock, "fences.py", FIRST, SECOND, FIRST).anomalies
+    assert fault.explanation == "1 was given twice"

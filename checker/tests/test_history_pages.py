@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from checker.history.amberio import pages
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import Item, Page
-from checker.operations import Operation
 
 PATHS = [f"p/{letter}" for letter in "abcde"]
 
@@ -27,8 +27,8 @@ def pages_of(limit: int) -> list[Page]:
     ]
 
 
-def listed(number: int) -> Operation:
-    return Operation(
+def listed(number: int) -> ObjectOperation:
+    return ObjectOperation(
         client=f"c{number}",
         op=1,
         kind="list",
@@ -56,7 +56,7 @@ def test_lists_by_pages_of_any_size_explain_each_other_away_never(limits: list[i
 
     slack = {each: (data.draw(st.integers(0, 9)), data.draw(st.integers(0, 9))) for each in places}
 
-    def spans(operation: Operation) -> tuple[int, int]:
+    def spans(operation: ObjectOperation) -> tuple[int, int]:
         """Wider than the actual interval, which the checker does not know."""
         own, (before, after) = places.get(operation.id, [0, len(traced)]), slack.get(operation.id, (0, 0))
         return own[0] - 1 - before, own[-1] + 1 + after

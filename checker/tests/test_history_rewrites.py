@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from checker.history.amberio import check_operations
+from checker.history.amberio.model import check_operations
 from checker.history.amberio.rewrites import rewrites
 from checker.tests.test_history_versions import PATH, get, put
 
@@ -24,7 +24,7 @@ def faults(brought_back: Any) -> list[str]:
     """The rules that the history breaks, given what a node proposed as generation 2."""
     proposals = {(PATH, 1): proposed(1, "a", condition="none"), (PATH, 2): brought_back, (PATH, 3): proposed(3, "b")}
     served: Any = SimpleNamespace(proposals=proposals)
-    return [fault.rule for fault in check_operations([*HISTORY, *rewrites(served, HISTORY)])]
+    return [fault.name for fault in check_operations([*HISTORY, *rewrites(served, HISTORY)])]
 
 
 def test_a_node_may_write_the_null_version_again() -> None:

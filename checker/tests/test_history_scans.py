@@ -30,7 +30,9 @@ def faults(*incarnations: Iterable[dict[str, Any]]) -> list[str]:
         for number, events in enumerate(incarnations, start=1):
             lines = [json.dumps({"seq": seq} | event) + "\n" for seq, event in enumerate(events, start=1)]
             (Path(run) / f"traces/n1.{number}.ndjson").write_text("".join(lines))
-        return [fault.text for fault in scans.check(Path(run), RESPONSES.scans, RESPONSES.list, RESPONSES.internal)]
+        return [
+            fault.explanation for fault in scans.check(Path(run), RESPONSES.scans, RESPONSES.list, RESPONSES.internal)
+        ]
 
 
 def accept(commit: int, path: str, what: str = "object") -> dict[str, Any]:

@@ -6,44 +6,49 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from checker.history.amberio import check_operations
-from checker.operations import ListedVersion, Operation
+from checker.history.amberio.model import check_operations
+from checker.history.amberio.operations import ListedVersion, ObjectOperation
 from checker.tests.honest_register import etag_of, sha256_of
 from checker.tests.honest_versions import honest_histories
+from checker.tests.support import witness_ids
 
 PATH = "b/k"
 
 
 @settings(max_examples=600, deadline=None)
 @given(honest_histories())
-def test_what_correct_registers_with_versions_did_is_accepted(history: list[Operation]) -> None:
+def test_what_correct_registers_with_versions_did_is_accepted(history: list[ObjectOperation]) -> None:
     assert check_operations(history) == []
 
 
-def operation(kind: str, client: str, invoke_us: int, return_us: int | None, **fields: Any) -> Operation:
+def operation(kind: str, client: str, invoke_us: int, return_us: int | None, **fields: Any) -> ObjectOperation:
     outcome = "unknown" if return_us is None else "ok"
     given_fields = {"op": 1, "path": PATH, "outcome": outcome, **fields}
-    return Operation(client=client, invoke_us=invoke_us, return_us=return_us, kind=kind, **given_fields)  # type: ignore[arg-type]
+    return ObjectOperation(client=client, invoke_us=invoke_us, return_us=return_us, kind=kind, **given_fields)  # type: ignore[arg-type]
 
 
-def put(client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any) -> Operation:
+def put(
+    client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any
+) -> ObjectOperation:
     answered: dict[str, Any] = {"write_id": client, "sha256": sha256_of(client), "versioned": True}
     if generation is not None:
         answered |= {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(client)}
     return operation("put", client, invoke_us, return_us, **{**answered, **fields})
 
 
-def mark(client: str, invoke_us: int, return_us: int | None, generation: int | None = None) -> Operation:
+def mark(client: str, invoke_us: int, return_us: int | None, generation: int | None = None) -> ObjectOperation:
     answered = {} if generation is None else {"generation": generation, "version": generation, "deleted": True}
     return operation("mark", client, invoke_us, return_us, write_id=client, versioned=True, **answered)
 
 
-def erase(client: str, invoke_us: int, return_us: int | None, version: int, generation: int | None = None) -> Operation:
+def erase(
+    client: str, invoke_us: int, return_us: int | None, version: int, generation: int | None = None
+) -> ObjectOperation:
     """Delete a version."""
     return operation("delete", client, invoke_us, return_us, write_id=client, of_version=version, generation=generation)
 
 
-def tag(client: str, invoke_us: int, return_us: int | None, generation: int | None = None) -> Operation:
+def tag(client: str, invoke_us: int, return_us: int | None, generation: int | None = None) -> ObjectOperation:
     return operation("tag", client, invoke_us, return_us, write_id=client, generation=generation)
 
 
@@ -51,23 +56,23 @@ def shown(body_of: str) -> dict[str, Any]:
     return {"deleted": False, "etag": etag_of(body_of), "sha256": sha256_of(body_of)} if body_of else {"deleted": True}
 
 
-def get(client: str, at_us: int, generation: int, body_of: str, version: int | None, **fields: Any) -> Operation:
+def get(client: str, at_us: int, generation: int, body_of: str, version: int | None, **fields: Any) -> ObjectOperation:
     answered = {"generation": generation, "version": version, **shown(body_of)}
     return operation("get", client, at_us, at_us + 5, **{**answered, **fields})
 
 
-def get_version(client: str, at_us: int, of: int, generation: int, body_of: str = "", **fields: Any) -> Operation:
+def get_version(client: str, at_us: int, of: int, generation: int, body_of: str = "", **fields: Any) -> ObjectOperation:
     version = of if body_of else None
     return get(client, at_us, generation, body_of, version, of_version=of, **fields)
 
 
-def listed(client: str, at_us: int, *paths: tuple[str, str]) -> Operation:
+def listed(client: str, at_us: int, *paths: tuple[str, str]) -> ObjectOperation:
     return operation(
         "list", client, at_us, at_us + 5, path="b/", listed=[(path, etag_of(body)) for path, body in paths]
     )
 
 
-def listed_versions(client: str, at_us: int, *versions: tuple[int, str]) -> Operation:
+def listed_versions(client: str, at_us: int, *versions: tuple[int, str]) -> ObjectOperation:
     """Each version is paired with the write whose body it has; empty for a delete marker."""
     entries = [
         ListedVersion(PATH, version, at == 0, not body, etag_of(body) if body else None)
@@ -76,7 +81,7 @@ def listed_versions(client: str, at_us: int, *versions: tuple[int, str]) -> Oper
     return operation("list_versions", client, at_us, at_us + 5, path="b/", versions=entries)
 
 
-def copy(client: str, invoke_us: int, generation: int, source: str, body_of: str, **fields: Any) -> Operation:
+def copy(client: str, invoke_us: int, generation: int, source: str, body_of: str, **fields: Any) -> ObjectOperation:
     answered = {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(body_of)}
     return operation(
         "copy", client, invoke_us, invoke_us + 5, write_id=client, versioned=True, source=source, **answered, **fields
@@ -234,9 +239,9 @@ WRONG = {
 @pytest.mark.parametrize("what", WRONG)
 def test_this_is_refused_naming_the_operations(what: str) -> None:
     history, rule, operations = WRONG[what]
-    faults = [fault for fault in check_operations(history) if fault.rule == rule]
-    assert [sorted(fault.operations) for fault in faults] == [operations]
-    assert any(name in faults[0].text for name in operations)
+    faults = [fault for fault in check_operations(history) if fault.name == rule]
+    assert [sorted(witness_ids(fault)) for fault in faults] == [operations]
+    assert any(name in faults[0].explanation for name in operations)
 
 
 RIGHT = {

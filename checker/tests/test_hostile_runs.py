@@ -28,12 +28,12 @@ def checker(command: str) -> Result:
 
 
 @pytest.mark.parametrize("name", ["verdict.json", "report.html", "junit.xml"])
-@pytest.mark.parametrize("link", ["{}", "rejudged/{}", "rejudged"])
+@pytest.mark.parametrize("link", ["{}", "rechecked/{}", "rechecked"])
 def test_reports_are_not_written_through_links(run: Path, tmp_path: Path, name: str, link: str) -> None:
     (run / "history.ndjson").write_text(HISTORY)
     Path(name).write_text("precious")
     (run / link).parent.mkdir(exist_ok=True)
-    (run / link.format(name)).symlink_to(tmp_path if link == "rejudged" else tmp_path / name)
+    (run / link.format(name)).symlink_to(tmp_path if link == "rechecked" else tmp_path / name)
     checker(JUDGE)
     checker(VERIFY)
     assert Path(name).read_text() == "precious"

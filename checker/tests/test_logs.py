@@ -12,6 +12,7 @@ from checker.errors import CannotCheck
 from checker.replay.behaviours import behaviours_of, read_traces
 from checker.replay.driver import driver_of
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
+from checker.tests.support import event_of, refusals_of
 from checker.trace import manifest as manifests
 from checker.trace.causes import CauseRules
 from checker.trace.load import Event
@@ -120,8 +121,8 @@ def test_spans_follow_their_parents_even_through_ignored_ones(tmp_path: Path) ->
 def test_spans_are_judged_by_the_spec(tmp_path: Path) -> None:
     options = Options(write_manifest(tmp_path, OTLP))
     assert verify(write_log(tmp_path, SPANS), options).status == "accepted"
-    [refusal] = verify(write_log(tmp_path, [export("b", "Raise", "05", "", 9, 3), *SPANS]), options).refused
-    assert refusal.line == 1
+    [refusal] = refusals_of(verify(write_log(tmp_path, [export("b", "Raise", "05", "", 9, 3), *SPANS]), options))
+    assert event_of(refusal).line == 1
 
 
 def test_what_was_left_out_is_noted(tmp_path: Path) -> None:

@@ -66,8 +66,8 @@ def new_spec(module: Path, folder: Path) -> list[str]:
 
 def test_the_first_run_is_accepted(tmp_path: Path) -> None:
     verdict = json.loads(CliRunner().invoke(app, [*new_spec(SPEC, tmp_path), "--json"]).stdout)
-    assert (verdict["status"], verdict["canary"], verdict["traces"]) == ("accepted", True, 1)
-    assert list(verdict["coverage"]) == ["Raise", "Send", "Receive", "Toss"]
+    assert (verdict["status"], verdict["replay"]["canary"], verdict["replay"]["traces"]) == ("accepted", True, 1)
+    assert list(verdict["replay"]["coverage"]) == ["Raise", "Send", "Receive", "Toss"]
 
 
 @pytest.mark.gate

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from checker.history import History, Operation, find_model, judge
-from checker.history.s3.calls import Body, Call, Entry, Piece, Reply, Request, as_call, as_operation, body_digest
+from checker.history import History, Operation, check_history, find_model
+from checker.history.s3.calls import Body, Call, Entry, Piece, Reply, Request, body_digest
 from checker.history.s3.findings import Findings
-from checker.history.s3.judge import judge_calls
 from checker.history.s3.keys import ABSENT, Found, Step
+from checker.history.s3.model import check_calls
 from checker.history.s3.order import STATES_MAX, contradiction, has_order
 from checker.history.s3.promises import PROMISES
 from checker.history.s3.replay import SPEC, replay
@@ -94,7 +94,7 @@ STORIES: Final[dict[str, tuple[list[Call], set[str]]]] = {
 
 def broken_by(calls: Sequence[Call]) -> set[str]:
     findings = Findings()
-    judge_calls([as_call(as_operation(each)) for each in calls], findings)
+    check_calls([Call.of(each.as_operation()) for each in calls], findings)
     return set(findings.smallest)
 
 
@@ -140,7 +140,7 @@ def test_tlc_and_the_judge_refuse_the_same_histories() -> None:
     verdicts = replay(moved, tlc.locate(), 600)
     assert {"accepted", "refused"} <= set(verdicts.values())
     for number, calls in enumerate(drawn):
-        assert verdicts[f"run/{number}"] in ("skipped", "refused" if broken_by(calls) else "accepted"), calls
+        assert verdicts[f"run/{number}"] in ("unchecked", "refused" if broken_by(calls) else "accepted"), calls
 
 
 @st.composite
@@ -173,7 +173,7 @@ def by_brute_force(left: Sequence[Step], value: str = ABSENT) -> bool:
 def test_a_stale_read_is_reported_before_any_long_search(monkeypatch: pytest.MonkeyPatch) -> None:
     budgets: list[int] = []
     monkeypatch.setattr("checker.history.s3.freshness.has_order", lambda _, states_max: budgets.append(states_max))
-    anomalies = find_model("s3").check([as_operation(each) for each in (put(1, 2, "a"), get(3, 4, ""))])
+    anomalies = find_model("s3").check([each.as_operation() for each in (put(1, 2, "a"), get(3, 4, ""))])
     assert next(iter(anomalies)).name == "read-after-write" and max(budgets) < STATES_MAX
 
 
@@ -189,8 +189,8 @@ def test_the_search_agrees_with_brute_force_and_its_witness_has_no_order(drawn: 
 )
 def test_a_history_in_another_format_is_undecided(key: str, argument: object, expected: str) -> None:
     read = Operation(id=1, client="c", function="GetObject", key=key, argument=argument, outcome="unknown", invoke_us=1)
-    verdict = judge(find_model("s3"), History([read]), 600)
-    assert verdict.status == "undecided" and expected in " ".join(verdict.reasons)
+    verdict = check_history(find_model("s3"), History([read]), 600)
+    assert verdict.status == "unchecked" and expected in " ".join(verdict.reasons)
 
 
 def test_every_promise_is_a_theorem_and_every_theorem_has_a_twin() -> None:

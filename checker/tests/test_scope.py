@@ -15,6 +15,7 @@ from checker.replay.driver import driver_of
 from checker.scope import Scope, Unconstrained
 from checker.tests.conftest import LockRun
 from checker.tests.relay_logs import write_log
+from checker.tests.support import event_of, refusals_of
 from checker.tla import temporal, tla_source
 from checker.trace import manifest as manifests
 from checker.trace.mapping import Field, extract
@@ -66,15 +67,15 @@ def test_a_logged_null_is_a_value(field: Field) -> None:
 
 @pytest.mark.gate
 def test_an_absent_field_is_not_compared_but_a_null_is(tmp_path: Path) -> None:
-    [refusal] = judge(tally(tmp_path), {}, {"n": 2}, {"n": None}).refused
-    assert refusal.line == 3
+    [refusal] = judge(tally(tmp_path), {}, {"n": 2}, {"n": None}).anomalies
+    assert event_of(refusal).line == 3
 
 
 @pytest.mark.gate
 def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path: Path) -> None:
-    [refusal] = judge(tally(tmp_path), {"n": 1}, {}, {}, {}).refused
-    assert refusal.line == 4 and "not a step of the spec's Next" in refusal.text
-    assert [each.text for each in refusal.conjuncts if not each.holds] == ["n < 3"]
+    [refusal] = judge(tally(tmp_path), {"n": 1}, {}, {}, {}).anomalies
+    assert event_of(refusal).line == 4 and "not a step of the spec's Next" in refusal.explanation
+    assert [each.text for each in event_of(refusal).conjuncts if not each.holds] == ["n < 3"]
 
 
 @pytest.mark.gate
@@ -87,9 +88,13 @@ def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path:
 )
 def test_a_step_that_violates_a_property_is_refused(tmp_path: Path, spec: str, name: str) -> None:
     verdict = judge(tally(tmp_path, spec), {"n": 1}, {}, {})
-    [refusal] = verdict.refused
-    assert (refusal.rule, refusal.line) == ("property", 3) and name in refusal.text and "Trace" not in refusal.text
-    assert (verdict.reasons, verdict.canary) == ([], None)
+    [refusal] = refusals_of(verdict)
+    assert (
+        (refusal.name, event_of(refusal).line) == ("property", 3)
+        and name in refusal.explanation
+        and "Trace" not in refusal.explanation
+    )
+    assert (verdict.reasons, verdict.replay.canary) == ([], None)
 
 
 @pytest.mark.gate

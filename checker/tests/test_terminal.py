@@ -8,21 +8,19 @@ from xml.etree import ElementTree
 import pytest
 from rich.table import Table
 
-from checker.cli.verify_command import _summarize, junit_xml
+from checker.report import as_junit, echo_verdict
 from checker.terminal import Terminal, echo, echo_json
-from checker.verdict import HistoryFault, Verdict
+from checker.verdict import Anomaly, Check, Verdict
 
 ROOT = Path(__file__).resolve().parents[2]
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f"
 VERDICT = Verdict(
-    status="refused", run=HOSTILE, spec="Register", events=1, traces=1, refused=[],
-    history=[HistoryFault(key=HOSTILE, rule="stale", text=HOSTILE)], distinct_states=1, expected_states=0, canary=True,
-    collision="", coverage={}, never_taken=[], stages={}, notes=[HOSTILE], reasons=[HOSTILE],
-)  # fmt: skip
+    run=HOSTILE, checks=[Check(HOSTILE, [Anomaly("stale", HOSTILE, key=HOSTILE)], [HOSTILE])], notes=[HOSTILE]
+)
 
 
 def test_nothing_that_is_shown_has_a_control_character(capfd: pytest.CaptureFixture[str]) -> None:
-    _summarize(Terminal(stderr=False), VERDICT)
+    echo_verdict(VERDICT)
     table = Table(HOSTILE)
     table.add_row(HOSTILE)
     Terminal(stderr=True).print(table)
@@ -34,7 +32,7 @@ def test_nothing_that_is_shown_has_a_control_character(capfd: pytest.CaptureFixt
 
 
 def test_a_ci_can_read_the_xml_of_a_refusal() -> None:
-    failure = ElementTree.fromstring(junit_xml(VERDICT)).find("./testcase/failure")
+    failure = ElementTree.fromstring(as_junit(VERDICT)).find("./testcase/failure")
     assert failure is not None and "a\\x1b[2Jb" in str(failure.text)
 
 

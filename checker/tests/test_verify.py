@@ -10,7 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.cli.main import app
+from checker.replay.explain import NOT_A_STEP
 from checker.tests.conftest import TOY, LockRun
+from checker.tests.support import event_of, refusals_of
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 
@@ -33,12 +35,12 @@ def test_what_the_spec_allows_is_accepted_with_every_event_counted(lock: LockRun
     lock.turns(5, "gate", ("b", "c"))
     verdict = judged(lock)
     assert (verdict.status, verdict.exit_code, verdict.reasons) == ("accepted", 0, [])
-    assert (verdict.spec, verdict.events, verdict.traces) == ("lock", 3 * 12 + 2, 2)
-    assert verdict.canary
+    assert (verdict.replay.spec, verdict.events, verdict.replay.traces) == ("lock", 3 * 12 + 2, 2)
+    assert verdict.replay.canary
     # a trace has one state more than events; the canary, a Make and a corrupted Take, has two
-    assert verdict.distinct_states == verdict.expected_states == verdict.events + 2 + 2
-    assert verdict.coverage["Take"] == {"all": 12, "mode=patient": 12, "mode=hasty": 0}
-    assert verdict.never_taken == ["Take mode=hasty", "Look held=true"]
+    assert verdict.replay.distinct_states == verdict.replay.expected_states == verdict.events + 2 + 2
+    assert verdict.replay.coverage["Take"] == {"all": 12, "mode=patient": 12, "mode=hasty": 0}
+    assert verdict.replay.never_taken == ["Take mode=hasty", "Look held=true"]
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -54,21 +56,26 @@ def test_a_refused_event_is_explained_by_the_conjunct_that_is_false(lock: LockRu
     lock.turns(5, "gate")
     verdict = judged(lock)
     assert (verdict.status, verdict.exit_code) == ("refused", 1)
-    [refusal] = verdict.refused
-    assert (refusal.key, refusal.event, refusal.action, refusal.rule) == ("door", event, "Take", "")
-    assert (refusal.file, refusal.line) == (str(lock.file("b")), 4)
-    false = [(c.of, c.text, c.left, c.right) for c in refusal.conjuncts if not c.holds]
+    [refusal] = refusals_of(verdict)
+    assert (refusal.key, event_of(refusal).id, event_of(refusal).action, refusal.name) == (
+        "door",
+        event,
+        "Take",
+        NOT_A_STEP,
+    )
+    assert (event_of(refusal).file, event_of(refusal).line) == (str(lock.file("b")), 4)
+    false = [(c.of, c.text, c.left, c.right) for c in event_of(refusal).conjuncts if not c.holds]
     assert false == [
         ("ReplayTake(e)", "Take_was_fence(e) = fence", "15", "25"),
         ("Take(n = b, f = 35)", "holder = Nobody", "a", "none"),
     ]
-    assert {c.text: c.holds for c in refusal.conjuncts}["f > fence"] is True
-    assert refusal.state == {"holder": "a", "fence": "25"}
-    assert refusal.enabled == []
-    assert "a.1.4" in refusal.causes
-    assert "-> FALSE  holder = Nobody" in refusal.text
+    assert {c.text: c.holds for c in event_of(refusal).conjuncts}["f > fence"] is True
+    assert event_of(refusal).state == {"holder": "a", "fence": "25"}
+    assert event_of(refusal).enabled == []
+    assert "a.1.4" in event_of(refusal).causes
+    assert "-> FALSE  holder = Nobody" in refusal.explanation
     # only the events before it count as taken
-    assert verdict.coverage["Take"]["all"] == 2 + 5
+    assert verdict.replay.coverage["Take"]["all"] == 2 + 5
 
 
 def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockRun) -> None:
@@ -77,16 +84,16 @@ def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockR
     look = lock.add("a", "Look", "door", take, fence=25, held=False)
     give = lock.add("b", "Give", "door", look, fence=25)
     lock.files["b", 1][-1] |= {"event": "Take", "cause": ["a.1.4"], "fence": 25, "was_fence": 15, "mode": "hasty"}
-    [refusal] = judged(lock).refused
-    assert (refusal.event, refusal.enabled) == (give, ["Give it back"])
+    [refusal] = refusals_of(judged(lock))
+    assert (event_of(refusal).id, event_of(refusal).enabled) == (give, ["Give it back"])
 
 
 def test_in_a_condition_for_all_those_that_fail_are_shown(lock: LockRun) -> None:
     lock.turns(2)
     late = lock.add("b", "Look", "door", "a.1.3", fence=15, held=False)
-    [refusal] = judged(lock).refused
-    assert refusal.event == late
-    false = [(c.text, c.left, c.right) for c in refusal.conjuncts if not c.holds]
+    [refusal] = refusals_of(judged(lock))
+    assert event_of(refusal).id == late
+    false = [(c.text, c.left, c.right) for c in event_of(refusal).conjuncts if not c.holds]
     assert false == [("\\A i \\in DOMAIN fences : fences[i] = fence", "(1: 15)", "(1: 25)")]
 
 
@@ -95,12 +102,14 @@ def test_all_refused_traces_are_listed_and_those_beside_them_accepted(lock: Lock
     for number in range(21):
         lock.turns(2, f"door {number:02}", step=10 if number % 3 else 0)
     verdict = judged(lock)
-    assert [refusal.key for refusal in verdict.refused] == [f"door {number:02}" for number in range(0, 21, 3)]
-    assert all((refusal.action, refusal.position) == ("Take", 2) for refusal in verdict.refused)
-    explained_in_full = [bool(refusal.state) for refusal in verdict.refused]
+    assert [refusal.key for refusal in refusals_of(verdict)] == [f"door {number:02}" for number in range(0, 21, 3)]
+    assert all(
+        (event_of(refusal).action, event_of(refusal).position) == ("Take", 2) for refusal in refusals_of(verdict)
+    )
+    explained_in_full = [bool(event_of(refusal).state) for refusal in refusals_of(verdict)]
     assert explained_in_full == [True] * 5 + [False] * 2
     # the others show the conjuncts up to the first false one
-    briefly = [refusal.conjuncts for refusal in verdict.refused[5:]]
+    briefly = [event_of(refusal).conjuncts for refusal in refusals_of(verdict)[5:]]
     assert [[conjunct.holds for conjunct in conjuncts] for conjuncts in briefly] == [[True, True, False]] * 2
     assert all((each[-1].text, each[-1].left, each[-1].right) == ("f > fence", "5", "5") for each in briefly)
     assert any("7 traces were refused" in note for note in verdict.notes)
@@ -109,9 +118,9 @@ def test_all_refused_traces_are_listed_and_those_beside_them_accepted(lock: Lock
 def test_a_message_that_says_something_else_than_was_sent_is_refused(lock: LockRun) -> None:
     lock.turns(1)
     lock.files["b", 1][1]["fence"] = 16
-    [refusal] = judged(lock).refused
-    assert (refusal.event, refusal.rule) == ("b.1.2", "carries")
-    assert "Look says fence 16, but its cause a.1.3, Take, says fence 15" in refusal.text
+    [refusal] = refusals_of(judged(lock))
+    assert (event_of(refusal).id, refusal.name) == ("b.1.2", "carries")
+    assert "Look says fence 16, but its cause a.1.3, Take, says fence 15" in refusal.explanation
 
 
 @pytest.mark.parametrize(
@@ -131,9 +140,9 @@ def test_an_event_with_other_causes_than_the_manifest_allows_is_refused(
     made = lock.add("a", "Make", "gate", fence=5, by="a")
     lock.add("a", "Take", "gate", made, fence=15, was_fence=5, mode="hasty")
     event = lock.add("b", "Look", "door", *causes, fence=15, held=False)
-    [refusal] = judged(lock).refused
-    assert refusal.event == event
-    assert refusal.rule == "causes" and expected in refusal.text
+    [refusal] = refusals_of(judged(lock))
+    assert event_of(refusal).id == event
+    assert refusal.name == "causes" and expected in refusal.explanation
 
 
 def test_an_inadequate_run_is_not_accepted(lock: LockRun) -> None:
@@ -163,7 +172,7 @@ def test_a_problem_of_the_run_itself_is_a_refusal_wherever_the_verdict_is_shown(
     assert "problem: n2 cannot read k001 any more" in result.stdout and "REFUSED" in result.stdout
     assert json.loads((lock.path / "verdict.json").read_text())["status"] == "refused"
     suite = ElementTree.fromstring((tmp_path / "junit.xml").read_text())
-    assert suite.findtext("testcase[@name='run']/failure") == "n2 cannot read k001 any more"
+    assert suite.findtext("testcase[@name='run']/failure") == "problem: n2 cannot read k001 any more"
     assert "n2 cannot read k001 any more" in (lock.path / "report.html").read_text()
 
 
@@ -181,7 +190,7 @@ def test_a_trace_module_that_checks_nothing_gives_no_verdict(lock: LockRun) -> N
     assert check in text
     module.write_text(text.replace(check, ""))
     verdict = judged(lock)
-    assert verdict.status == "unchecked" and not verdict.canary
+    assert verdict.status == "unchecked" and not verdict.replay.canary
     assert "the canary was accepted" in verdict.reasons[0]
 
 
@@ -203,7 +212,7 @@ def test_a_trace_module_that_jumps_over_events_gives_no_verdict(lock: LockRun) -
 def test_a_tlc_that_does_not_end_in_time_gives_no_verdict_whatever_it_has_accepted(lock: LockRun) -> None:
     lock.turns(2)
     verdict = verify(lock.write(), Options(manifest=lock.manifest, timeout_s=60))
-    assert (verdict.status, verdict.exit_code, verdict.refused) == ("unchecked", 2, [])
+    assert (verdict.status, verdict.exit_code, refusals_of(verdict)) == ("unchecked", 2, [])
     assert verdict.reasons[0].startswith("TLC did not finish: TLC was stopped after 60 s, its time limit")
 
 
@@ -252,10 +261,10 @@ def test_the_command_gives_the_verdict_in_its_exit_code_in_files_and_in_words(lo
     assert result.exit_code == 1
     assert "-> FALSE  holder = Nobody" in result.stdout and "REFUSED" in result.stdout
     written = json.loads((out / "verdict.json").read_text())
-    assert written["status"] == "refused" and written["refused"][0]["event"] == event
+    assert written["status"] == "refused" and written["checks"][0]["anomalies"][0]["event"]["id"] == event
     suite = ElementTree.fromstring(junit.read_text())
-    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("3", "1", "0")
-    assert event in str(suite.find("testcase[@name='replay']/failure").text)  # type: ignore[union-attr]
+    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("2", "1", "0")
+    assert event in str(suite.find("testcase[@name='trace']/failure").text)  # type: ignore[union-attr]
     assert not (lock.path / "verdict.json").exists()
 
 
@@ -292,4 +301,4 @@ def test_since_a_time_only_recent_keys_are_replayed_but_from_their_beginning(loc
     stolen(lock)
     lock.turns(20, "gate")
     verdict = verify(lock.write(), Options(manifest=lock.manifest, since_ms=15))
-    assert (verdict.status, verdict.traces, verdict.events) == ("accepted", 1, 3 * 20 + 1)
+    assert (verdict.status, verdict.replay.traces, verdict.events) == ("accepted", 1, 3 * 20 + 1)

@@ -201,7 +201,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Manifest:
     """A manifest that has been read and validated.
 
-    `history` names the model of the clients' histories, if any (checker/history/amberio/models.py). `explore` is the
+    `history` names the model of the clients' histories, if any (checker/history/amberio/model.py). `explore` is the
     module that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the
     spec's variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they
     serve explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import msgspec
 
+from checker.report.summary import result
+from checker.verdict import Verdict
 from ci.bench import cluster
-from tracegen.systems.s3.verdict import Certificate
 
 ACCESS_KEY, SECRET = "AKIABENCHMARK", "benchmark-secret"
 
@@ -28,9 +29,10 @@ def _measure(store: cluster.Target, runs: str) -> None:
     options = ["--endpoint", store.base.partition("/_/")[0], "--keys", f"{ACCESS_KEY}:{SECRET}", "--runs", runs]
     before, store_s = os.times(), store.cpu_s()
     done = subprocess.run([sys.executable, "-m", "tracegen", "s3", "--json", *options], stdout=subprocess.PIPE)
-    after, certificate = os.times(), msgspec.json.decode(done.stdout, type=Certificate)
+    after, certificate = os.times(), msgspec.json.decode(done.stdout, type=Verdict)
+    requests = certificate.about["requests"]
     cpu_s = after.children_user + after.children_system - before.children_user - before.children_system
-    print(f"{certificate.requests:,} requests in {after.elapsed - before.elapsed:.0f} s, load {os.getloadavg()[0]:.1f}")
+    print(f"{requests} requests in {after.elapsed - before.elapsed:.0f} s, load {os.getloadavg()[0]:.1f}")
     print(f"CPU: {cpu_s:.0f} s for the command and TLC, {store.cpu_s() - store_s:.0f} s for the store")
-    print("not held:", ", ".join(name for name, each in certificate.promises.items() if each.verdict != "held"))
-    print(certificate.replay)
+    print("not held:", ", ".join(each.name for each in certificate.checks if each.status != "accepted"))
+    print("TLC:", result(certificate.check("tlc-replay")))

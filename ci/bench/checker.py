@@ -4,7 +4,6 @@
 JVMs held together. On other machines, or beside other work, read the figures as ratios.
 """
 
-import json
 import subprocess
 import sys
 import tempfile
@@ -13,8 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
+import msgspec
 import typer
 
+from checker.verdict import Verdict
 from ci.bench.traces import generate
 
 SAMPLE_S = 0.05
@@ -35,7 +36,7 @@ class Measured:
     seconds: float
     cpu_s: float
     memory_gb: float
-    verdict: dict[str, object]
+    verdict: Verdict
 
 
 def measure(run_dir: Path, arguments: list[str]) -> Measured:
@@ -51,7 +52,7 @@ def measure(run_dir: Path, arguments: list[str]) -> Measured:
             time.sleep(SAMPLE_S)
         seconds = time.monotonic() - began
         output.seek(0)
-        verdict = json.loads(output.read())
+        verdict = msgspec.json.decode(output.read(), type=Verdict)
     return Measured(seconds, _children_cpu_s() - before, peak / 1e9, verdict)
 
 
@@ -99,15 +100,15 @@ def main(
             verdict = best.verdict
             print(
                 _row(
-                    f"{verdict['events']:,}",
-                    f"{verdict['traces']:,}",
+                    f"{verdict.events:,}",
+                    f"{verdict.replay.traces:,}",
                     f"{best.seconds:.2f}",
                     f"{target.seconds:.1f}",
                     f"{best.cpu_s:.1f}",
                     f"{best.memory_gb:.2f}",
                     "" if target.memory_gb is None else f"{target.memory_gb:.1f}",
-                    f"{verdict['distinct_states']:,}",
-                    f"{verdict['status']}; {verdict['stages']}",
+                    f"{verdict.replay.distinct_states:,}",
+                    f"{verdict.status}; {verdict.stages}",
                 ),
                 flush=True,
             )

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
-from checker.history import History, find_model, judge, read_history, write_history
+from checker.history import History, check_history, find_model, read_history, write_history
 from checker.tests.history.reference import LISTS, SYSTEMS, System, simulate, weak_database
 
 AMPLE_S = 300
@@ -39,7 +39,7 @@ def measure(title: str, system: System, count: int, *models: tuple[str, float]) 
             history = read_history(file)
     for name, deadline_s in models:
         with timed(f"{name}, deadline {deadline_s} s") as remarks:
-            verdict = judge(find_model(name), history, deadline_s)
+            verdict = check_history(find_model(name), history, deadline_s)
             remarks += [verdict.status, *verdict.anomaly_counts]
 
 

@@ -14,6 +14,8 @@ from typing import Any, BinaryIO
 import msgspec
 import typer
 
+from checker.history.amberio.operations import ObjectOperation, OperationKind
+
 NODES = ("n1", "n2", "n3")
 WRITE_QUORUM = 2
 FLUSH_LINES = 4096
@@ -286,7 +288,7 @@ class Cluster:
     def _record(
         self,
         register: _Register,
-        kind: str,
+        kind: OperationKind,
         condition: str,
         write_id: str | None,
         outcome: str,
@@ -299,26 +301,25 @@ class Cluster:
         self.refused += refused
         body = kind != "delete" and register.live and not refused
         status = 412 if refused else 200 if kind == "put" or register.live else 204 if kind == "delete" else 404
-        self._history.add(
-            {
-                "client": "c1",
-                "op": self.operations,
-                "kind": kind,
-                "path": register.path,
-                "node": node or register.coordinator,
-                "invoke_us": invoked_us,
-                "return_us": self.now_us,
-                "outcome": "failed" if refused else "ok",
-                "status": status,
-                "write_id": write_id,
-                "condition": condition,
-                "generation": None if refused else register.generation,
-                "etag": register.etag if body else None,
-                "deleted": register.deleted,
-                "size_bytes": 4 if body else None,
-                "sha256": hashlib.sha256(str(register.etag).encode()).hexdigest() if body else None,
-            }
+        operation = ObjectOperation(
+            client="c1",
+            op=self.operations,
+            kind=kind,
+            path=register.path,
+            node=node or register.coordinator,
+            invoke_us=invoked_us,
+            return_us=self.now_us,
+            outcome="failed" if refused else "ok",
+            status=status,
+            write_id=write_id,
+            condition=condition,
+            generation=None if refused else register.generation,
+            etag=register.etag if body else None,
+            deleted=register.deleted,
+            size_bytes=4 if body else None,
+            sha256=hashlib.sha256(str(register.etag).encode()).hexdigest() if body else None,
         )
+        self._history.add(msgspec.to_builtins(operation.as_operation()))
 
 
 def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1) -> int:
@@ -353,7 +354,6 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
         "versions": {},
     }
     (run_dir / "run.json").write_bytes(_encode(run))
-    (run_dir / "faults.ndjson").touch()
     return cluster.events
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.amberio import check
+from checker.history.amberio.model import find_anomalies
 from integration.s3.test_traces import history, verified
 from integration.traces.recombination import run_of_processes
 from tracegen.systems.amberio.workload.mixed import APIS, api_for
@@ -27,7 +27,7 @@ replace = 'headers = _write_id(message) | user'
 def test_three_apis_on_the_same_keys_are_linearizable_under_a_partition_and_a_kill(tmp_path: Path) -> None:
     run = run_of_processes(tmp_path / "run", SCENARIO)
     verdict = verified(run)
-    assert (verdict["status"], verdict["refused"], verdict["history"]) == ("accepted", [], [])
+    assert (verdict.status, verdict.anomalies) == ("accepted", [])
     puts = [each for each in history(run) if each.kind == "put" and each.outcome == "ok"]
     assert {api_for(each.used_id or each.write_id) for each in puts} == set(APIS)
 
@@ -35,4 +35,4 @@ def test_three_apis_on_the_same_keys_are_linearizable_under_a_partition_and_a_ki
 def test_a_bug_that_only_grpc_has_is_found(tmp_path: Path) -> None:
     mutant = tmp_path / "grpc-ignores-conditions.toml"
     mutant.write_text(BROKEN)
-    assert check(run_of_processes(tmp_path / "run", SCENARIO, mutants=[str(mutant)]))
+    assert find_anomalies(run_of_processes(tmp_path / "run", SCENARIO, mutants=[str(mutant)]))

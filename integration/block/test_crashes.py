@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.blocks import OF_VOLUMES, Claim, judge
+from checker.history.amberio.model import VOLUME_GUARANTEES
+from checker.history.blocks import Guarantee, find_anomalies
 from checker.verify import Options, verify
 from integration.block.nodes import BlockNodes
 from integration.support.cluster import running
@@ -94,7 +95,7 @@ def test_a_volume_keeps_its_promises_and_its_trace_is_a_behaviour_of_the_spec(tm
     run.load.save(directory / "history.ndjson")
     (directory / "run.json").write_text(json.dumps({"manifest": MANIFEST}))
     verdict = verify(directory, Options(jvms=1))
-    assert verdict.status == "accepted" and verdict.canary and verdict.events > 500, verdict
+    assert verdict.status == "accepted" and verdict.replay.canary and verdict.events > 500, verdict
 
 
 def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None:
@@ -109,5 +110,5 @@ def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None
     with running(nodes):
         nodes.do("volumes create disk 1G")
         asyncio.run(run.execute())
-    assert judge(run.load.history, {*OF_VOLUMES, Claim.WRITE_THROUGH}) == []
+    assert find_anomalies(run.load.history, {*VOLUME_GUARANTEES, Guarantee.WRITE_THROUGH}) == []
     assert {each.kind for each in run.load.history if each.return_us} == {"read", "write", "flush", "trim"}

@@ -1,12 +1,13 @@
 """`tracegen block` on other people's servers: it accuses no honest one, and catches those that lose data."""
 
-import json
 import os
 from pathlib import Path
 
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from checker.verdict import Verdict
 from integration.block.nodes import run
 from integration.support.packages import need
 from tracegen.backends.spawning import free_ports
@@ -53,6 +54,6 @@ def test_a_server_is_refused_exactly_if_it_loses_flushed_writes(name: str, tmp_p
     ended = CliRunner().invoke(app, ["block", *options, "--overwrite", "--json", "--server", server])
     if package == "s3backer":
         run("umount", "-l", tmp_path / "mount")
-    verdict = json.loads(ended.stdout)
-    wanted = (0, "kept") if is_durable else (1, "BROKEN")
-    assert (ended.exit_code, verdict["promises"]["flush"]) == wanted, (verdict["trouble"], verdict["faults"][:1])
+    verdict = msgspec.json.decode(ended.stdout, type=Verdict)
+    wanted = (0, "accepted") if is_durable else (1, "refused")
+    assert (ended.exit_code, verdict.check("flush").status) == wanted, (verdict.reasons, verdict.anomalies[:1])

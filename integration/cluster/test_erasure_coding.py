@@ -97,7 +97,7 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
     six.close()
     (six.root / "run.json").write_text('{"traces_only": true}')
     verdict = verify(six.root, Options(manifest=spec_file(MANIFEST_NAME)))
-    assert (verdict.status, verdict.spec) == ("accepted", "register and striping"), verdict
+    assert (verdict.status, verdict.replay.spec) == ("accepted", "register and striping"), verdict
 
 
 @pytest.mark.deep

@@ -50,8 +50,7 @@ def test_the_skeleton_accepts_its_first_run() -> None:
 def test_the_program_takes_every_action_and_is_accepted_under_faults() -> None:
     need("rustc")
     verdict = json.loads(output_of(f"{CORRECT} --seconds 0 --json"))
-    traces = json.loads(Path(verdict["run"], "spec/verdict.json").read_bytes())
-    assert (traces["status"], traces["never_taken"]) == ("accepted", [])
+    assert (verdict["status"], verdict["replay"]["never_taken"]) == ("accepted", [])
 
 
 @pytest.mark.deep

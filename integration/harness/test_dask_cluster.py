@@ -124,8 +124,8 @@ def test_a_big_trace_with_a_worker_killed_midway_gets_the_verdict_that_this_mach
         there = verdict(lock, "--cluster", two_workers.address)
     assert there == verdict(lock)
     assert there[0] == 1
-    [refusal] = there[1]["refused"]
-    assert (refusal["key"], refusal["state"]) == ("door 2", {"holder": "none", "fence": "5"})
+    [refusal] = there[1]["checks"][0]["anomalies"]
+    assert (refusal["key"], refusal["event"]["state"]) == ("door 2", {"holder": "none", "fence": "5"})
 
 
 def test_a_call_that_kills_every_worker_is_named_and_given_up(two_workers: Farm) -> None:

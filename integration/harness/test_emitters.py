@@ -152,7 +152,7 @@ def test_tlc_accepts_a_relay_across_nodes_kills_and_torn_lines(driver: Driver, r
     driver.finish(run, "b", 5)
     driver.finish(run, "a", 5)
     verdict = verify(run, Options(MANIFEST, jvms=1))
-    assert (verdict.status, verdict.traces, verdict.canary) == ("accepted", len(LANES), True), verdict
+    assert (verdict.status, verdict.replay.traces, verdict.replay.canary) == ("accepted", len(LANES), True), verdict
     assert verdict.events > 60
     assert any("a.1.ndjson" in note and "truncated" in note for note in verdict.notes)
 

@@ -45,7 +45,7 @@ def test_two_commits_on_the_same_state_are_refused(system: System, tmp_path: Pat
     system.own_faults = lambda: {"wait": wait}
     settings = Settings(faults=["wait"], seconds=0, fault_s=0.1, clients=16, rate_per_s=5000)
     verdict = run_system(system, settings, RunPaths(tmp_path))
-    assert {"lost-update", "incompatible-order"} & verdict.anomaly_counts.keys(), verdict.reasons
+    assert {"lost-update", "incompatible-order"} & verdict.check("history").anomaly_counts.keys(), verdict.reasons
 
 
 def test_a_single_client_is_accepted(system: System, tmp_path: Path) -> None:

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from checker.history.reports import as_text
+from checker.history import read_history
+from checker.report import as_text
 from integration.support.packages import need
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, on_timeline, run_system
+from tracegen.systems.run import Settings, run_system
 
 pytestmark = pytest.mark.deep
 ROOT = Path(__file__).parents[2]
@@ -27,8 +28,8 @@ def test_a_failover_of_redis_loses_writes_that_the_old_master_has_acknowledged(t
     need("redis-server")
     verdict = run_system(load("redis-sentinel"), Settings(seconds=0, rate_per_s=50), RunPaths(tmp_path))
     assert verdict.status == "refused", verdict.reasons
-    assert "lost-write" in verdict.anomaly_counts
-    assert "fault: failover" in as_text(verdict, on_timeline(verdict.faults))
+    assert "lost-write" in verdict.check("history").anomaly_counts
+    assert "fault: failover" in as_text(verdict, read_history(Path(verdict.run)))
 
 
 def test_the_manuals_plugin_with_a_command_line_client_is_accepted(tmp_path: Path) -> None:

@@ -1,13 +1,14 @@
 """`tracegen s3` against real stores: Amberio keeps every promise, and nothing is left in moto if replies get lost."""
 
 import itertools
-import json
 from pathlib import Path
 from typing import Final
 
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from checker.verdict import Verdict
 from integration.support.moto_server import running
 from tracegen.cli.main import app
 
@@ -25,7 +26,9 @@ def test_no_version_no_delete_marker_and_no_upload_is_left(tmp_path: Path) -> No
         moto.trouble = lambda _: "lose" if next(numbers) % LOST_EVERY == 0 else None
         store = ("--endpoint", moto.url, "--bucket", BUCKET, "--keys", "key:secret")
         done = CliRunner().invoke(app, [*SMALL, *store, "--runs", str(tmp_path)])
-        assert done.stdout and json.loads(done.stdout)["left_behind"] == [], done.output
+        assert done.stdout and msgspec.json.decode(done.stdout, type=Verdict).check("clean-up").reasons == [], (
+            done.output
+        )
         moto.reset()
         versions = moto.client.list_object_versions(Bucket=BUCKET)
         uploads = moto.client.list_multipart_uploads(Bucket=BUCKET)
@@ -36,4 +39,4 @@ def test_no_version_no_delete_marker_and_no_upload_is_left(tmp_path: Path) -> No
 def test_amberio_breaks_no_promise_while_a_node_is_killed(tmp_path: Path) -> None:
     done = CliRunner().invoke(app, [*SMALL, "--break", "amberio", "--faults", "kill", "--runs", str(tmp_path)])
     assert done.exit_code == 0, done.output
-    assert json.loads(done.stdout)["promises"]["durable-writes"]["verdict"] == "held"
+    assert msgspec.json.decode(done.stdout, type=Verdict).check("durable-writes").status == "accepted"

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.history import read_history
 from integration.support.packages import need
 from tracegen.backends.docker.engine import Mark, connect, left_by
 from tracegen.backends.tests.engine import need_engine
@@ -137,8 +138,8 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
     kinds = [kind for kind in KINDS if kind != "disk_lost"]
     settings = Settings(faults=kinds, seconds=0, fault_s=0.8, rate_per_s=50)
     verdict = run_system(system, settings, RunPaths(tmp_path / "run"))
-    assert (verdict.status, verdict.reasons, verdict.crashes) == ("accepted", [], [])
-    assert {fault.kind for fault in verdict.faults if fault.took_effect} == set(kinds)
+    assert (verdict.status, verdict.reasons, verdict.notes) == ("accepted", [], [])
+    assert {fault.name for fault in read_history(Path(verdict.run)).faults if fault.took_effect} == set(kinds)
     assert "stored" in (tmp_path / "run/logs/n1.log").read_text()
     if place == "containers":
         assert left_by(connect(), harness=Mark().harness).count == 0

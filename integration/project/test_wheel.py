@@ -16,12 +16,13 @@ import pytest
 import urllib3
 import yaml
 
+from checker.report import JUNIT_FILE
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 from integration.admin.test_quickstart import server
 from integration.support.packages import ROOT, from_conda_forge
 from tracegen.backends.spawning import free_ports
 from tracegen.backends.tests.engine import need_engine
-from tracegen.cli.ci_job import JUNIT, SUMMARY
+from tracegen.cli.ci_job import SUMMARY
 
 pytestmark = pytest.mark.gate
 
@@ -160,7 +161,7 @@ def test_a_missing_extra_is_named_in_one_line(extra: str, command: str, shell: S
 def assert_reports(folder: Path, verdict: str) -> str:
     summary = (folder / SUMMARY).read_text()
     assert summary.startswith(f"## Amberio: {verdict}\n"), summary
-    found = {each.tag for each in ElementTree.parse(folder / JUNIT).iter()} & {"failure", "error"}
+    found = {each.tag for each in ElementTree.parse(folder / JUNIT_FILE).iter()} & {"failure", "error"}
     assert found == {"accepted": set(), "refused": {"failure"}, "could not check": {"error"}}[verdict]
     return summary
 

@@ -3,19 +3,18 @@
 The clients' answers about versions are judged too, so a server that breaks a promise about versions is refused.
 """
 
-import json
 import subprocess
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
 
-from checker.history.amberio import check
+from checker.history.amberio.model import find_anomalies
+from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.verdict import Verdict
 from integration.traces.recombination import BIN, ROOT, run_of_processes, run_of_simulator
-from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.watch import events
 
@@ -25,15 +24,14 @@ SCENARIO = "s3-versions"
 TIMEOUT_S = 400
 
 
-def verified(run: Path) -> dict[str, Any]:
+def verified(run: Path) -> Verdict:
     command = [str(BIN / "checker"), "verify", str(run), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT)
-    verdict: dict[str, Any] = json.loads(done.stdout)
-    return verdict
+    return msgspec.json.decode(done.stdout, type=Verdict)
 
 
-def history(run: Path) -> list[Operation]:
-    return msgspec.json.Decoder(Operation).decode_lines(RunPaths(run).history.read_bytes())
+def history(run: Path) -> list[ObjectOperation]:
+    return read_operations(RunPaths(run).history)
 
 
 @pytest.fixture(scope="module", params=[run_of_processes, run_of_simulator], ids=["processes", "simulator"])
@@ -44,7 +42,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 def test_a_run_of_s3_clients_with_versions_is_a_behaviour_of_the_spec(run: Path) -> None:
     verdict = verified(run)
-    assert (verdict["status"], verdict["refused"], verdict["history"]) == ("accepted", [], [])
+    assert (verdict.status, verdict.anomalies) == ("accepted", [])
 
 
 @pytest.mark.parametrize("run", [run_of_simulator], indirect=True, ids=["simulator"])
@@ -70,10 +68,9 @@ def test_the_traces_tell_of_versions_markers_and_amendments(run: Path) -> None:
 @pytest.mark.parametrize("mutant", ["version-not-kept", "newest-version-deleted", "version-ignored"])
 def test_clients_see_that_a_server_breaks_a_promise_on_versions(mutant: str, tmp_path: Path) -> None:
     run = run_of_simulator(tmp_path / "run", SCENARIO, mutants=[mutant])
-    assert {fault.rule for fault in check(run)} & {"version-kept", "version-gone", "one-content"}
+    assert {fault.name for fault in find_anomalies(run)} & {"version-kept", "version-gone", "one-content"}
 
 
 def test_what_only_clients_see_is_refused_though_the_spec_allows_the_traces(tmp_path: Path) -> None:
     verdict = verified(run_of_simulator(tmp_path / "run", SCENARIO, mutants=["version-ignored"]))
-    assert (verdict["status"], verdict["refused"]) == ("refused", [])
-    assert verdict["history"]
+    assert (verdict.check("trace").status, verdict.check("history").status) == ("accepted", "refused")

@@ -22,10 +22,10 @@ from typing import Any, Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.history.amberio.models import Recorded, generations
+from checker.history import HISTORY_FILE, TracedRun
+from checker.history.amberio.model import Generations
 from checker.history.amberio.traced import DECIDED
-from checker.operations import HISTORY
-from checker.run_file import read_run_file
+from checker.tests.support import read_fields, refusals_of, write_fields
 from checker.trace.causes import CauseRules
 from checker.trace.load import load
 from checker.trace.order import linear_extension
@@ -75,7 +75,7 @@ class Records:
         for name, lines in self.traces.items():
             text = _lines(_numbered(line, seq, ids) for seq, line in enumerate(lines, start=1))
             (folder / "traces" / f"{name}.ndjson").write_bytes(text)
-        (folder / "history.ndjson").write_bytes(_lines(self.operations))
+        write_fields(folder, self.operations)
         outcomes = Counter(operation["outcome"] for operation in self.operations)
         counted = {name: outcomes[name] for name in ("ok", "failed", "unknown")}
         run = self.run | {"operations": {"total": len(self.operations), **counted}}
@@ -105,7 +105,7 @@ def read(run: Path) -> Records:
             json.loads(traces.line(index)) | {"rank": ranks[index]}
             for index in range(file.first, file.first + file.count)
         ]
-    operations = [json.loads(line) for line in (run / "history.ndjson").read_bytes().splitlines()]
+    operations = read_fields(run)
     return Records(found, operations, json.loads((run / "run.json").read_bytes()))
 
 
@@ -354,11 +354,9 @@ def objection(run: Path) -> str:
     """The checker's objection to a run before any replay; empty if only TLC can tell."""
     try:
         traces = load(run, MANIFEST)
-        judgement = generations(Recorded(run, MANIFEST, traces, read_run_file(run)))
-        for problem in judgement.problems:
-            return problem
-        for fault in judgement.faults:
-            return f"{fault.rule}: {fault.text}"
+        for check in Generations().check_run(TracedRun(run, MANIFEST, traces)):
+            for anomaly in check.anomalies:
+                return f"{anomaly.name}: {anomaly.explanation}"
         packer, rules = Packer(MANIFEST, traces), CauseRules(MANIFEST, traces)
         for behaviour in by_key(traces, linear_extension(traces)):
             miscaused = rules.first_fault(behaviour, packer.records(behaviour))
@@ -385,10 +383,12 @@ def objections(all_tampered: Iterable[Tampered], honest: Records, room: Path) ->
                     composed.add(f"{number} {path}", lines)
     if replayed:
         composed.write(room / "replayed")
-        (room / "replayed" / HISTORY).touch()
+        (room / "replayed" / HISTORY_FILE).touch()
         verdict = verify(room / "replayed", Options())
         assert not verdict.reasons, verdict.reasons
-        found |= {replayed[refusal.key]: f"TLC: {refusal.text.splitlines()[0]}" for refusal in verdict.refused}
+        found |= {
+            replayed[refusal.key]: f"TLC: {refusal.explanation.splitlines()[0]}" for refusal in refusals_of(verdict)
+        }
     return found
 
 

@@ -14,10 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from checker.replay.explain import NOT_A_STEP
+from checker.tests.support import event_of, refusals_of
 from checker.tla.tla_source import comparison, for_all
 from checker.trace.load import load
 from checker.trace.order import linear_extension
-from checker.verdict import Refusal, Verdict
+from checker.verdict import Anomaly, Verdict
 from checker.verify import Options, verify
 from integration.traces.corruptions import (
     ANY,
@@ -58,18 +60,18 @@ class Judged:
     corruptions: list[Corruption]
     harmless: list[tuple[str, Behaviour]]
     verdict: Verdict
-    refused: dict[str, list[Refusal]]
+    refused: dict[str, list[Anomaly]]
     rank: dict[str, int]
 
     def first_at(self, corruption: Corruption) -> str:
         """The event that must be refused: the first in replay order of those that contradict the corruption."""
         return min((entry.id for entry in corruption.at), key=self.rank.__getitem__)
 
-    def refusals(self) -> Iterator[tuple[Corruption, Refusal]]:
+    def refusals(self) -> Iterator[tuple[Corruption, Anomaly]]:
         """Each corruption with its refusal; another test reports those that were not refused at the right event."""
         for number, corruption in enumerate(self.corruptions):
             for refusal in self.refused.get(f"{number:03}", ()):
-                if refusal.event == self.first_at(corruption):
+                if event_of(refusal).id == self.first_at(corruption):
                     yield corruption, refusal
 
 
@@ -91,8 +93,8 @@ def judged(sources: list[Behaviour], tmp_path_factory: pytest.TempPathFactory) -
     verdict = verify(run, Options())
     traces = load(run, MANIFEST)
     rank = {traces.id(index): place for place, index in enumerate(linear_extension(traces))}
-    refused: dict[str, list[Refusal]] = {}
-    for refusal in verdict.refused:
+    refused: dict[str, list[Anomaly]] = {}
+    for refusal in refusals_of(verdict):
         refused.setdefault(refusal.key[: len("000")], []).append(refusal)
     return Judged(corruptions, beside, verdict, refused, rank)
 
@@ -113,17 +115,17 @@ def test_every_corruption_is_refused_at_the_event_that_contradicts_it(judged: Ju
     wrong = []
     for number, corruption in enumerate(judged.corruptions):
         refused = judged.refused.get(f"{number:03}", [])
-        if judged.first_at(corruption) not in [refusal.event for refusal in refused]:
-            where = ", ".join(f"{refusal.action} {refusal.event}" for refusal in refused) or "nowhere"
+        if judged.first_at(corruption) not in [event_of(refusal).id for refusal in refused]:
+            where = ", ".join(f"{event_of(refusal).action} {event_of(refusal).id}" for refusal in refused) or "nowhere"
             wrong.append(f"{corruption.name}: must be refused at {judged.first_at(corruption)}, was refused {where}")
     assert not wrong, "\n".join(wrong)
 
 
 def test_every_corruption_breaks_the_rule_that_it_must_break(judged: Judged) -> None:
     wrong = [
-        f"{corruption.name}: by {refusal.rule or 'the replay'}, not by {corruption.rule or 'the replay'}"
+        f"{corruption.name}: by {refusal.name}, not by {corruption.rule or 'the replay'}"
         for corruption, refusal in judged.refusals()
-        if corruption.rule not in (ANY, refusal.rule)
+        if (corruption.rule or NOT_A_STEP) not in (ANY, refusal.name)
     ]
     assert not wrong, "\n".join(wrong)
 
@@ -131,13 +133,15 @@ def test_every_corruption_breaks_the_rule_that_it_must_break(judged: Judged) -> 
 def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(judged: Judged) -> None:
     wrong, counted = [], Counter[str]()
     for corruption, refusal in judged.refusals():
-        false = [conjunct for conjunct in refusal.conjuncts if conjunct.holds is False]
-        if refusal.rule == "" and not false:
+        false = [conjunct for conjunct in event_of(refusal).conjuncts if conjunct.holds is False]
+        if refusal.name == NOT_A_STEP and not false:
             wrong.append(f"{corruption.name}: no false condition is named")
         for conjunct in false:
             quantified = for_all(conjunct.text)
             compares = comparison(quantified[2] if quantified else conjunct.text) is not None
-            if compares and not (conjunct.left and conjunct.right and "-> FALSE  " + conjunct.text in refusal.text):
+            if compares and not (
+                conjunct.left and conjunct.right and "-> FALSE  " + conjunct.text in refusal.explanation
+            ):
                 wrong.append(f"{corruption.name}: {conjunct.text} without its sides")
         if corruption.false:
             expected = [conjunct for conjunct in false if conjunct.text.startswith(corruption.false)]
@@ -155,9 +159,9 @@ def test_every_refusal_by_a_rule_on_messages_says_what_was_sent_and_what_arrived
     wrong, counted = [], Counter[str]()
     for corruption, refusal in judged.refusals():
         for text in corruption.words:
-            counted[refusal.rule] += 1
-            if text not in refusal.text:
-                wrong.append(f"{corruption.name}: does not say {text!r}: {refusal.text.splitlines()[0]}")
+            counted[refusal.name] += 1
+            if text not in refusal.explanation:
+                wrong.append(f"{corruption.name}: does not say {text!r}: {refusal.explanation.splitlines()[0]}")
     assert not wrong, "\n".join(wrong)
     assert counted["causes"] and counted["carries"]
 
@@ -165,25 +169,25 @@ def test_every_refusal_by_a_rule_on_messages_says_what_was_sent_and_what_arrived
 def test_every_refusal_names_the_causes_of_the_refused_event(judged: Judged) -> None:
     wrong, named = [], 0
     for corruption, refusal in judged.refusals():
-        [refused] = [entry for entry in corruption.at if entry.id == refusal.event]
+        [refused] = [entry for entry in corruption.at if entry.id == event_of(refusal).id]
         path = {id(entry) for entry in corruption.behaviour.entries if ELSEWHERE not in entry.fields.values()}
         causes = {cause.id for cause in refused.causes if id(cause) in path and id(refused) in path}
         named += bool(causes)
-        if not causes <= set(refusal.causes):
-            wrong.append(f"{corruption.name}: {causes - set(refusal.causes)} led to {refusal.event}")
+        if not causes <= set(event_of(refusal).causes):
+            wrong.append(f"{corruption.name}: {causes - set(event_of(refusal).causes)} led to {event_of(refusal).id}")
     assert not wrong, "\n".join(wrong)
     assert named >= CORRUPTIONS_MIN // 2
 
 
 def test_nothing_that_leaves_an_allowed_behaviour_is_refused(judged: Judged) -> None:
-    assert [refusal.text for refusal in judged.refused.get("har", ())] == []
+    assert [refusal.explanation for refusal in judged.refused.get("har", ())] == []
     assert {why for why, _ in judged.harmless} >= {
         "as it was",
         *(f"{kind} dropped" for kind in HARMLESS_WITHOUT),
         *(f"{kind} doubled" for kind in HARMLESS_TWICE),
     }
     # apart from the corrupted paths, only those are refused to which one of their events was moved
-    numbers = [refusal.key[:3] for refusal in judged.verdict.refused if ELSEWHERE not in refusal.key]
+    numbers = [refusal.key[:3] for refusal in refusals_of(judged.verdict) if ELSEWHERE not in refusal.key]
     assert len(numbers) == len(set(numbers)) <= len(judged.corruptions)
 
 

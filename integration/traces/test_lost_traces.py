@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from checker.tests.support import refusals_of
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK
@@ -138,7 +139,7 @@ LIES: dict[str, tuple[Callable[[Traces], None], str]] = {
 
 
 def refusals(verdict: Verdict) -> str:
-    return " ".join(f"{refusal.rule} {refusal.text}" for refusal in verdict.refused)
+    return " ".join(f"{refusal.name} {refusal.explanation}" for refusal in refusals_of(verdict))
 
 
 def test_an_honest_run_with_a_lost_disk_is_accepted_and_has_all_there_is(honest: Path) -> None:

@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from checker.errors import CannotCheck
-from checker.history import amberio
+from checker.history.amberio.model import find_anomalies
+from checker.tests.support import problems_of, read_fields, witness_ids, write_fields
 from checker.trace.load import load
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 from checker.verify import Options, verify
 from integration.traces.recombination import MANIFEST, run_of_simulator
 from tracegen.systems.amberio.convergence import Held
@@ -41,17 +42,16 @@ def run(honest: Path, tmp_path: Path) -> Path:
     return shutil.copytree(honest, tmp_path / "run")
 
 
-def unserved(run: Path) -> list[HistoryFault]:
-    return [fault for fault in amberio.check(run, MANIFEST.answers) if fault.rule == "served"]
+def unserved(run: Path) -> list[Anomaly]:
+    return [fault for fault in find_anomalies(run, MANIFEST.answers) if fault.name == "served"]
 
 
 def change_operations(run: Path, is_meant: Callable[[Line], bool], **changed: Any) -> str:
     """Change the last operation for which `is_meant` is true; return its id."""
-    file = run / "history.ndjson"
-    lines = [json.loads(line) for line in file.read_bytes().splitlines()]
+    lines = read_fields(run)
     meant = [line for line in lines if is_meant(line)][-1]
     meant |= changed
-    file.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    write_fields(run, lines)
     return f"{meant['client']}/{meant['op']}"
 
 
@@ -62,7 +62,7 @@ def is_ok(*kinds: str) -> Callable[[Line], bool]:
 
 def drop_event(run: Path, kind: str, answered: str) -> None:
     """Remove the event behind the last successful operation of the kind `answered`, at the node that answered."""
-    operations = [json.loads(line) for line in (run / "history.ndjson").read_bytes().splitlines()]
+    operations = read_fields(run)
     last = [operation for operation in operations if is_ok(answered)(operation)][-1]
     for file in sorted((run / "traces").glob(f"{last['node']}.*.ndjson"), reverse=True):
         lines = file.read_text().splitlines(keepends=True)
@@ -76,7 +76,7 @@ def drop_event(run: Path, kind: str, answered: str) -> None:
 
 
 def test_the_answers_of_an_honest_run_are_all_in_its_traces(honest: Path) -> None:
-    assert amberio.check(honest, MANIFEST.answers) == []
+    assert find_anomalies(honest, MANIFEST.answers) == []
 
 
 def test_the_history_of_another_run_is_refused(run: Path, other: Path) -> None:
@@ -107,7 +107,7 @@ def test_an_answer_that_its_node_did_not_give_is_refused(
     run: Path, kinds: tuple[str, ...], changed: dict[str, Any]
 ) -> None:
     id = change_operations(run, is_ok(*kinds), **changed)
-    assert id in {name for fault in unserved(run) for name in fault.operations}
+    assert id in {name for fault in unserved(run) for name in witness_ids(fault)}
 
 
 def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
@@ -115,7 +115,7 @@ def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
     id = change_operations(
         run, lambda line: line["kind"] == "get" and (line["generation"] or 0) > 3, invoke_us=0, return_us=1
     )
-    assert id in {name for fault in unserved(run) for name in fault.operations}
+    assert id in {name for fault in unserved(run) for name in witness_ids(fault)}
 
 
 @pytest.mark.parametrize(("field", "value"), [("cluster_id", "another"), ("nodes", ["n1", "n2"])])
@@ -128,17 +128,16 @@ def test_traces_of_nodes_that_disagree_on_their_cluster_are_not_one_run(run: Pat
 
 
 def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
-    file = run / "history.ndjson"
-    file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
+    write_fields(run, read_fields(run)[:-1])
     # the simulator writes run.json in the same way as other backends (execute)
     verdict = verify(run, Options())
-    assert verdict.status == "refused" and "run.json counts" in verdict.problems[0]
+    assert verdict.status == "refused" and "run.json counts" in problems_of(verdict)[0]
 
 
 def test_a_node_that_ended_cleanly_has_its_stop(run: Path) -> None:
     file = max((run / "traces").glob("n1.*.ndjson"))
     file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
-    assert any("has no end" in problem for problem in verify(run, Options()).problems)
+    assert any("has no end" in problem for problem in problems_of(verify(run, Options())))
 
 
 def test_a_replica_that_missed_a_write_and_never_took_it_over_is_named(run: Path) -> None:
@@ -157,8 +156,7 @@ def test_a_replica_that_missed_a_write_and_never_took_it_over_is_named(run: Path
 
 @pytest.mark.parametrize("changed", ["generation", "dropped", "swapped"])
 def test_a_list_that_no_page_shows_is_refused(run: Path, changed: str) -> None:
-    file = run / "history.ndjson"
-    last = [json.loads(line) for line in file.read_bytes().splitlines() if b'"kind":"list"' in line][-1]
+    last = [line for line in read_fields(run) if line["kind"] == "list"][-1]
     (path, generation), *rest = last["paths"]
     paths = {
         "generation": [(path, generation + 1), *rest],
@@ -166,4 +164,4 @@ def test_a_list_that_no_page_shows_is_refused(run: Path, changed: str) -> None:
         "swapped": [rest[0], (path, generation), *rest[1:]],
     }
     change_operations(run, lambda line: line["kind"] == "list", paths=paths[changed])
-    assert "listed" in {fault.rule for fault in amberio.check(run, MANIFEST.answers)}
+    assert "listed" in {fault.name for fault in find_anomalies(run, MANIFEST.answers)}

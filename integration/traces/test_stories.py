@@ -11,6 +11,7 @@ import pytest
 
 from checker.modelcheck.weaken import Corpus
 from checker.modelcheck.weakenings import weakenings
+from checker.tests.support import refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from impl.tests import schema
@@ -28,10 +29,14 @@ TIMEOUT_S = 300.0
 def test_honest_stories_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in honest_stories()])
     verdict = verify(run, Options())
-    assert (verdict.status, verdict.reasons, [refusal.text for refusal in verdict.refused]) == ("accepted", [], [])
+    assert (verdict.status, verdict.reasons, [refusal.explanation for refusal in refusals_of(verdict)]) == (
+        "accepted",
+        [],
+        [],
+    )
     with_an_archive = {describe(branch) for branch in WITH_AN_ARCHIVE}
-    assert [branch for branch in verdict.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
-    assert with_an_archive.isdisjoint(verdict.never_taken)
+    assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
+    assert with_an_archive.isdisjoint(verdict.replay.never_taken)
     assert register.check(run / "traces") == []
 
 

@@ -15,11 +15,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from html.parser import HTMLParser
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 from xml.etree import ElementTree
 
+import msgspec
 import pytest
 
+from checker.verdict import Verdict, read_verdict
 from impl.tests import schema
 from integration.traces.recombination import (
     BIN,
@@ -49,9 +51,8 @@ class CommandResult:
     run: Path
 
     @property
-    def verdict(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads((self.run / "verdict.json").read_text())
-        return found
+    def verdict(self) -> Verdict:
+        return read_verdict(self.run / "verdict.json")
 
     @property
     def suite(self) -> ElementTree.Element:
@@ -85,21 +86,21 @@ def refused(tmp_path_factory: pytest.TempPathFactory) -> CommandResult:
 
 
 def test_a_good_run_is_accepted_with_every_line_of_its_traces_counted(accepted: CommandResult) -> None:
-    assert (accepted.exit_code, accepted.verdict["status"], accepted.verdict["reasons"]) == (0, "accepted", [])
+    assert (accepted.exit_code, accepted.verdict.status, accepted.verdict.reasons) == (0, "accepted", [])
     kinds = [json.loads(line)["event"] for line in _lines(accepted.run)]
     assert (
-        accepted.verdict["events"]
+        accepted.verdict.events
         == len([kind for kind in kinds if kind not in ("Start", "Stop", *MANIFEST.ignored)])
         > 100
     )
     for kind in MANIFEST.kinds:
-        assert accepted.verdict["coverage"][kind]["all"] == kinds.count(kind)
-    assert accepted.verdict["canary"] is True
-    assert accepted.verdict["distinct_states"] == accepted.verdict["expected_states"] > accepted.verdict["events"]
+        assert accepted.verdict.replay.coverage[kind]["all"] == kinds.count(kind)
+    assert accepted.verdict.replay.canary is True
+    assert accepted.verdict.replay.distinct_states == accepted.verdict.replay.expected_states > accepted.verdict.events
 
 
 def test_with_json_it_prints_the_verdict_and_nothing_else(accepted: CommandResult) -> None:
-    assert json.loads(accepted.output) == accepted.verdict
+    assert msgspec.json.decode(accepted.output, type=Verdict) == accepted.verdict
 
 
 def test_the_junit_file_of_a_good_run_has_no_failure(accepted: CommandResult) -> None:
@@ -108,7 +109,7 @@ def test_the_junit_file_of_a_good_run_has_no_failure(accepted: CommandResult) ->
         "failures": "0",
         "errors": "0",
     }
-    assert [case.get("name") for case in accepted.suite.iter("testcase")] == ["replay", "history", "run"]
+    assert [case.get("name") for case in accepted.suite.iter("testcase")] == ["trace", "history", "run"]
 
 
 @pytest.mark.deep
@@ -148,21 +149,21 @@ def test_the_report_is_one_file_that_fetches_nothing(which: str, request: pytest
 
 @pytest.mark.gate
 def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: CommandResult) -> None:
-    assert (refused.exit_code, refused.verdict["status"]) == (1, "refused")
-    first = refused.verdict["refused"][0]
-    assert re.fullmatch(r"n[123]\.\d+\.\d+", first["event"])
-    assert json.loads(Path(first["file"]).read_text().splitlines()[first["line"] - 1])["event"] == first["action"]
-    assert [conjunct["text"] for conjunct in first["conjuncts"] if conjunct["holds"] is False]
-    assert first["causes"] and first["state"]
-    assert first["text"] in refused.output and "REFUSED" in refused.output
+    assert (refused.exit_code, refused.verdict.status) == (1, "refused")
+    first = refused.verdict.refused_events[0]
+    assert re.fullmatch(r"n[123]\.\d+\.\d+", first.id)
+    assert json.loads(Path(first.file).read_text().splitlines()[first.line - 1])["event"] == first.action
+    assert [conjunct.text for conjunct in first.conjuncts if conjunct.holds is False]
+    assert first.causes and first.state
+    assert refused.verdict.anomalies[0].explanation in refused.output and "REFUSED" in refused.output
     assert all(line.startswith("verify: ") for line in refused.errors.splitlines()), "nothing but progress"
 
 
 @pytest.mark.gate
 def test_the_junit_file_of_a_broken_server_has_the_explanation(refused: CommandResult) -> None:
     assert refused.suite.get("failures") in ("1", "2", "3")
-    [failure] = refused.suite.findall("testcase[@name='replay']/failure")
-    assert refused.verdict["refused"][0]["text"] in (failure.text or "")
+    [failure] = refused.suite.findall("testcase[@name='trace']/failure")
+    assert refused.verdict.anomalies[0].explanation in (failure.text or "")
 
 
 # -- could not check ---------------------------------------------------------------------------------------------------
@@ -319,13 +320,13 @@ def test_what_cannot_be_checked_exits_with_2_and_a_line_that_says_why(
 
 def cannot_check(result: CommandResult, wanted: str) -> None:
     """Check that every output reports this reason and no other, without a stack trace."""
-    assert (result.exit_code, result.verdict["status"]) == (2, "unchecked")
-    [reason] = result.verdict["reasons"]
+    assert (result.exit_code, result.verdict.status) == (2, "unchecked")
+    [reason] = result.verdict.reasons
     assert wanted in reason
     assert "\n" not in reason
     assert f"could not check: {reason}\n" in result.output and "COULD NOT CHECK" in result.output
     assert "Traceback" not in result.output + result.errors
-    assert result.suite.get("failures") == "0" and result.suite.get("errors") == "3"
+    assert result.suite.get("failures") == "0" and result.suite.get("errors") == "1"
 
 
 @pytest.mark.gate
@@ -339,12 +340,12 @@ def test_the_last_line_that_a_killed_process_left_half_written_is_left_out_and_r
     half = '{"node":"n2","incarnation":1,"seq":'
     file.write_text(file.read_text() + half)
     result = verify(run, "--json")
-    assert (result.exit_code, result.verdict["status"]) == (0, "accepted")
+    assert (result.exit_code, result.verdict.status) == (0, "accepted")
     lines = len(file.read_text().splitlines())
     truncated = (
         f"{file}:{lines}: the last line is truncated ({len(half)} bytes), as a killed process leaves it; left out"
     )
-    assert result.verdict["notes"].count(truncated) == 1
+    assert result.verdict.notes.count(truncated) == 1
 
 
 def test_a_directory_that_is_not_there_cannot_be_checked(tmp_path: Path) -> None:

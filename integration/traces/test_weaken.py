@@ -10,6 +10,7 @@ import pytest
 
 from checker.modelcheck.weaken import Corpus, read_survivors
 from checker.modelcheck.weakenings import weakenings
+from checker.tests.support import refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from integration.traces.corpus import SEED
@@ -44,7 +45,11 @@ def test_each_forgery_is_refused_for_one_condition_only(forged: list[Forgery], t
 def test_honest_stories_of_healing_are_accepted(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in healing_stories()], CLUSTER)
     verdict = verify(run, Options())
-    assert ([refusal.text for refusal in verdict.refused], verdict.reasons, verdict.status) == ([], [], "accepted")
+    assert ([refusal.explanation for refusal in refusals_of(verdict)], verdict.reasons, verdict.status) == (
+        [],
+        [],
+        "accepted",
+    )
 
 
 def test_each_forged_story_of_healing_is_refused_at_its_end_for_its_condition(tmp_path: Path) -> None:

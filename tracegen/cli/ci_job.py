@@ -15,12 +15,12 @@ import tempfile
 import textwrap
 from pathlib import Path
 from typing import Final
-from xml.etree import ElementTree
 
+from checker.report import JUNIT_FILE, as_junit
 from checker.terminal import echo, printable
+from checker.verdict import Verdict, run_check
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 
-JUNIT: Final = "junit.xml"
 SUMMARY: Final = "summary.md"
 OUTPUT_CHARACTERS_MAX: Final = 100_000
 """GitHub drops a summary of more than 1 MiB."""
@@ -30,20 +30,20 @@ _VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
 def run_job(command: str, reports: Path) -> int:
     """Run the command and write the reports. Returns the job's exit code. Raises OSError if they cannot be written."""
     reports.mkdir(parents=True, exist_ok=True)
-    junit = reports / JUNIT
+    junit = reports / JUNIT_FILE
     junit.unlink(missing_ok=True)
-    earlier = set(reports.glob(f"*/{JUNIT}"))
+    earlier = set(reports.glob(f"*/{JUNIT_FILE}"))
     try:
         exit_code, output, errors = _execute(_arguments(command, reports))
     except ValueError as error:
         exit_code, output, errors = UNCHECKED, "", f"the command is {command!r}: {error}"
         echo(errors, err=True)
-    for of_run in set(reports.glob(f"*/{JUNIT}")) - earlier:
+    for of_run in set(reports.glob(f"*/{JUNIT_FILE}")) - earlier:
         shutil.copy(of_run, junit)
     verdict = _VERDICTS.get(exit_code) if junit.exists() else None
     text = printable(output if verdict else errors + output)
     if not junit.exists():
-        junit.write_bytes(_junit_error(text))
+        junit.write_bytes(as_junit(Verdict(checks=[run_check((), [text])])))
         exit_code = exit_code or UNCHECKED
     summary = _markdown(verdict or "could not check", text)
     (reports / SUMMARY).write_text(summary, encoding="utf-8")
@@ -56,7 +56,7 @@ def run_job(command: str, reports: Path) -> int:
 def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
-            return [*words, f"--out={reports}", f"--junit={reports / JUNIT}"]
+            return [*words, f"--out={reports}"]
         case ["tracegen", "system", *_]:
             return [*words, f"--runs={reports}"]
     raise ValueError("it must begin with `checker verify` or `tracegen system`")
@@ -82,14 +82,6 @@ def _markdown(verdict: str, text: str) -> str:
         text = f"{text[:half]}\n[the job's log has the rest]\n{text[-half:]}"
     # Text from the system under test could end a fenced block, but not an indented one.
     return f"## Amberio: {verdict}\n\n{textwrap.indent(text.rstrip(), '    ')}\n"
-
-
-def _junit_error(text: str) -> bytes:
-    suite = ElementTree.Element("testsuite", name="amberio", tests="1", failures="0", errors="1")
-    case = ElementTree.SubElement(suite, "testcase", classname="amberio", name="check")
-    ElementTree.SubElement(case, "error", message="could not check").text = text
-    xml: bytes = ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True)
-    return xml
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from checker.operations import read_operations
+from checker.operations import read_history
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen.backends.choice import check_backend, execute_on
@@ -90,7 +90,7 @@ def run(
         run_paths = _run_paths(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
         report = asyncio.run(_run(backend, found, used_seed, run_paths, keep, mutant or []))
         _print(
-            summary.of_run(report, _injections(run_paths), read_operations(run_paths.root))
+            summary.of_run(report, _injections(run_paths), read_history(run_paths.root).operations)
             + summary.of_time(report, None, run_paths)
         )
         raise typer.Exit(_exit_code(report))
@@ -145,7 +145,7 @@ def demo(
         run_paths = new_run(runs, f"demo-{used_seed}")
         report, checked = asyncio.run(_demo(backend, scenario, used_seed, run_paths, keep))
         _print(
-            summary.of_run(report, _injections(run_paths), read_operations(run_paths.root))
+            summary.of_run(report, _injections(run_paths), read_history(run_paths.root).operations)
             + summary.of_check(checked)
             + summary.of_time(report, checked, run_paths)
         )

@@ -19,7 +19,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.mutants import catalogue
-from tracegen.runner.checking import Checked, verify
+from tracegen.runner.checking import verify
 
 OTHERS: Final = "faults-in-turn"
 """The scenario for mutants without their own."""
@@ -89,25 +89,21 @@ async def _try(scenario: Scenario, seed: int, mutant: str | None, backend: str, 
         return Trial(mutant, scenario.name, seed, "unchecked", "", 0, 0, 0.0, str(error), str(run_paths.root))
     seconds = sum(report.stages.values()) + checked.seconds
     verdict = checked.verdict
-    result, why = verdict.status, verdict.problems or verdict.reasons or report.inadequate
-    if mutant is None and verdict.problems and not (verdict.refused or verdict.history):
+    result, why = (
+        verdict.status,
+        [each.explanation for each in verdict.check("run").anomalies] or verdict.reasons or report.inadequate,
+    )
+    if mutant is None and verdict.refused_by == ("run",):
         result = "unchecked"  # the crash of an honest node says nothing about the checks
     return Trial(
         mutant=mutant,
         scenario=scenario.name,
         seed=seed,
         result=result,
-        caught_by=_caught_by(checked),
+        caught_by=" and ".join(verdict.refused_by),
         events=verdict.events,
-        first_refused=min((refusal.position for refusal in verdict.refused), default=0),
+        first_refused=verdict.first_refused,
         seconds=round(seconds, 1),
         why="; ".join(why),
         run=str(run_paths.root),
     )
-
-
-def _caught_by(checked: Checked) -> str:
-    verdict = checked.verdict
-    found_by = {"trace": verdict.refused, "history": verdict.history, "run": verdict.problems}
-    sides = [name for name, found in found_by.items() if found]
-    return " and ".join(sides)

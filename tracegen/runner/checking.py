@@ -5,11 +5,10 @@ import signal
 import sys
 import time
 from dataclasses import dataclass
-from typing import Final, Literal
+from typing import Final
 
-import msgspec
-
-from checker.scope import Scope
+from checker.errors import CannotCheck
+from checker.verdict import Verdict, read_verdict
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 
@@ -20,30 +19,6 @@ TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
 """How long the checker waits for each TLC: less than we wait for the checker, so that it can say so itself."""
 STOP_S: Final = 10.0
-
-
-class Refusal(msgspec.Struct, frozen=True):
-    """An event that the spec does not allow, at `position` in its object's trace, or a rule that the history breaks."""
-
-    key: str = ""
-    event: str = ""
-    rule: str = ""
-    text: str = ""
-    position: int = 0
-
-
-class Verdict(msgspec.Struct, frozen=True):
-    """The fields of verdict.json that are used here; the checker's own type documents them."""
-
-    status: Literal["accepted", "refused", "unchecked"]
-    events: int = 0
-    traces: int = 0
-    refused: list[Refusal] = []  # msgspec copies a default that is an empty list
-    history: list[Refusal] = []
-    reasons: list[str] = []
-    problems: list[str] = []
-    stages: dict[str, float] = {}
-    scope: Scope = msgspec.field(default_factory=Scope)
 
 
 @dataclass(frozen=True)
@@ -91,8 +66,8 @@ async def verify(run_paths: RunPaths, *options: str) -> Checked:
     text = output.decode("utf-8", "replace")
     exit_code = process.returncode if process.returncode is not None else UNCHECKED
     try:
-        verdict = msgspec.json.decode(file.read_bytes(), type=Verdict)
-    except (OSError, msgspec.MsgspecError) as error:
+        verdict = read_verdict(file)
+    except CannotCheck as error:
         text += errors.decode("utf-8", "replace")
         raise HarnessError(
             f"the checker left no verdict on {run_paths.root} ({error}); it said:\n{text.strip()}"

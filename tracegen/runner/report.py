@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from checker.run_file import ArchiveKeys
+from checker.history.amberio.archive import ArchiveKeys
 from tracegen.faults.inject import Injection
 
 OPERATIONS_MIN: Final = 50

@@ -17,8 +17,8 @@ from typing import Final, Protocol
 import msgspec
 
 from checker.history.amberio import archive
+from checker.history.amberio.archive import ArchiveKeys
 from checker.progress import Notify
-from checker.run_file import ArchiveKeys
 from tracegen.backends.archive.shape import KEY_PREFIX
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError, importing

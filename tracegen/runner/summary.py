@@ -1,9 +1,10 @@
 """Summarises a run in a few lines of text. Pure: reports in, lines out."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from checker.operations import Operation, describe_outcomes
+from checker.report import as_text
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.runner.checking import Checked
@@ -11,7 +12,6 @@ from tracegen.runner.report import RunReport
 
 WIDTH: Final = 11
 PROBLEMS_SHOWN: Final = 5
-REFUSALS_SHOWN: Final = 3
 
 
 def of_run(report: RunReport, injections: Sequence[Injection], operations: Sequence[Operation]) -> list[str]:
@@ -45,18 +45,7 @@ def of_run(report: RunReport, injections: Sequence[Injection], operations: Seque
 
 def of_check(checked: Checked) -> list[str]:
     """The checker's verdict."""
-    verdict = checked.verdict
-    lines = [line("events", f"{verdict.events:,} of {verdict.traces:,} objects replayed through the spec")]
-    lines += [line("" if number else "scope", text) for number, text in enumerate(verdict.scope.lines())]
-    match verdict.status:
-        case "accepted":
-            lines.append(line("verdict", f"accepted: {verdict.scope.claim('the spec')}"))
-        case "refused":
-            lines.append(line("verdict", f"REFUSED: {_refusals(checked)}"))
-            lines += [line("", text) for text in _reasons(checked)]
-        case "unchecked":
-            lines.append(line("verdict", "none: " + ("; ".join(verdict.reasons) or checked.text.strip())))
-    return lines
+    return [as_text(checked.verdict)]
 
 
 def of_time(report: RunReport, checked: Checked | None, run_paths: RunPaths) -> list[str]:
@@ -85,21 +74,3 @@ def _fault(injection: Injection, load_us: int) -> str:
     if not injection.bit:
         return f"{injection.nemesis} {hit}, {span}: DID NOT BITE: {injection.probe}"
     return f"{injection.nemesis} {hit}, {span}, during {injection.overlapping:,} operations: {injection.probe}"
-
-
-def _refusals(checked: Checked) -> str:
-    verdict = checked.verdict
-    parts = []
-    if verdict.refused:
-        parts.append(f"{len(verdict.refused)} objects did what the spec does not allow")
-    if verdict.history:
-        parts.append(f"clients saw {len(verdict.history)} times what no correct store shows")
-    if verdict.problems:
-        parts.append(f"{len(verdict.problems)} problems beside the protocol")
-    return ", ".join(parts) or "see the report"
-
-
-def _reasons(checked: Checked) -> Iterator[str]:
-    for refusal in (*checked.verdict.refused, *checked.verdict.history)[:REFUSALS_SHOWN]:
-        first = refusal.text.strip().splitlines()[:1]
-        yield f"{refusal.key}: {refusal.event or refusal.rule}: {first[0] if first else ''}"

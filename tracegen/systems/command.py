@@ -3,13 +3,13 @@
 import re
 import shutil
 from pathlib import Path
-from textwrap import shorten
 from typing import Annotated, Final, NoReturn
 
 import typer
 
-from checker.history.reports import as_text
+from checker.history import read_history
 from checker.progress import Progress
+from checker.report import echo_verdict
 from checker.resources import package_directory
 from checker.terminal import echo, echo_json
 from tracegen.core.errors import HarnessError
@@ -17,11 +17,10 @@ from tracegen.core.redaction import redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system
+from tracegen.systems.run import Settings, run_system
 
 RUNS: Final = Path("runs/systems")
 TOY: Final = package_directory("tracegen.systems.toy")
-EVIDENCE_CHARACTERS: Final = 100
 
 
 def system_command(
@@ -75,7 +74,8 @@ def system_command(
     if as_json:
         echo_json(verdict)
     else:
-        echo(_summary(verdict))
+        echo_verdict(verdict, read_history(Path(verdict.run)))
+        echo(f"report: {RunPaths(Path(verdict.run)).html}")
     raise typer.Exit(verdict.exit_code)
 
 
@@ -107,24 +107,6 @@ def parse_options(assignments: list[str]) -> dict[str, str]:
         if "=" not in each:
             raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
     return dict(each.split("=", 1) for each in assignments)
-
-
-def _summary(verdict: SystemVerdict) -> str:
-    lines = [
-        f"{each.start_s:6.1f} s  {each.kind} {'+'.join(each.nodes)}{'' if each.took_effect else ' (no effect)'}: "
-        + shorten(each.evidence, EVIDENCE_CHARACTERS, placeholder=" …")
-        for each in verdict.faults
-    ] or ["no faults were injected"]
-    lines += [f"note: {crash.splitlines()[0]}; see its log" for crash in verdict.crashes]
-    if verdict.failures:
-        lines += ["", f"the clients' most frequent errors (the nodes' logs are in {Path(verdict.run, 'logs')}):"]
-        lines += [f"{each.count:8,}  {each.outcome}: {each.example}" for each in verdict.failures]
-    if verdict.anomalies and verdict.faults:
-        lines.append("note: a fault near an anomaly need not be its cause; try again with --faults none")
-    if verdict.traces is not None:
-        lines.append(f"traces: {verdict.traces}, {verdict.events:,} events")
-    report = RunPaths(Path(verdict.run)).html
-    return "\n".join([*lines, "", as_text(verdict, on_timeline(verdict.faults)), f"report: {report}"])
 
 
 def _fail(message: str) -> NoReturn:

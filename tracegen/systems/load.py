@@ -13,12 +13,12 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from checker.history import Operation
+from checker.report.summary import frequent_errors
 from tracegen.core.errors import HarnessError
 from tracegen.core.redaction import redacted
 from tracegen.core.system import Call, Client, Refused
 from tracegen.systems.calling import call, describe
 from tracegen.systems.cluster import SystemCluster
-from tracegen.systems.failures import frequent_failures
 from tracegen.systems.workloads import Session, Workload
 
 KEYS_AT_A_TIME: Final = 3
@@ -38,7 +38,7 @@ class Load:
         self.seed = seed
         self.think_s = think_s
         self.origin_s = time.monotonic()
-        self.operations: dict[int, Operation] = {}
+        self.operations: dict[int | str, Operation] = {}
         """By id. An operation is here as unknown from before it is sent."""
         self.keys: dict[str, None] = {}
         self.prefix = f"{secrets.token_hex(4)}-" if cluster.system.running_at else ""  # earlier runs have left keys
@@ -81,8 +81,8 @@ class Load:
         for function in sorted({each.function for each in operations}):
             own = [each for each in operations if each.function == function]
             if all(each.outcome != "ok" for each in own):
-                most = frequent_failures(own)[0]
-                lines.append(f"no {function} succeeded; {most.count} of {len(own)} ended with: {most.example}")
+                count, example = next(iter(frequent_errors(own)), (len(own), "no error"))
+                lines.append(f"no {function} succeeded; {count} of {len(own)} ended with: {example}")
         return lines
 
     def _steps(self, session: Session) -> None:
@@ -143,7 +143,7 @@ class _Session:
         if ended.outcome != "ok":
             time.sleep(BACK_OFF_S)
         elif load.workload.is_write(ended):
-            load.written.append(ended.id)
+            load.written.append(int(ended.id))
         return ended
 
     def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
@@ -169,10 +169,10 @@ class _Session:
         except (HarnessError, NotImplementedError, NameError, ImportError):
             raise  # mistakes in the plug-in, which no fault explains
         except Refused as error:
-            return replace(pending, outcome="refused", error=str(error))
+            return replace(pending, outcome="failed", error=str(error))
         except Exception as error:
             was_sent = self._client is not None
-            return replace(pending, outcome="unknown" if was_sent else "refused", error=describe(error))
+            return replace(pending, outcome="unknown" if was_sent else "failed", error=describe(error))
 
     def _now_us(self) -> int:
         return int((time.monotonic() - self._load.origin_s) * 1e6)

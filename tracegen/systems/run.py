@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from checker.errors import CannotCheck
-from checker.history import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history
-from checker.history.reports import write_reports
+from checker.history import Fault, History, Model, check_history, find_model, write_history
 from checker.progress import Notify
+from checker.report import write_reports
+from checker.verdict import TRACE, Check, Verdict, run_check
 from tracegen.core.errors import HarnessError
 from tracegen.core.interruption import run_interruptibly
 from tracegen.core.redaction import redacted
@@ -19,7 +20,6 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
-from tracegen.systems.failures import Failures, frequent_failures
 from tracegen.systems.faults import FAULT_S, Injected, Injector, chosen_faults
 from tracegen.systems.load import Load
 from tracegen.systems.workloads import Workload, chosen_workload
@@ -43,26 +43,6 @@ class Settings:
     keep: bool = False
 
 
-class SystemVerdict(Verdict, frozen=True, kw_only=True):
-    """verdict.json: the verdict on the history, which also counts the traces and whether the run is evidence.
-
-    `crashes` are nodes that ended by themselves; they are restarted, and do not change the status. `traces` is the
-    status from `checker verify`, if the system has a manifest, and `events` the number that it has judged.
-    `failures` are the clients' most frequent errors.
-    """
-
-    system: str
-    options: dict[str, str]
-    workload: str
-    seed: int
-    run: str
-    faults: list[Injected]
-    crashes: list[str]
-    failures: list[Failures]
-    traces: str | None = None
-    events: int = 0
-
-
 @dataclass(frozen=True)
 class _Recorded:
     history: History
@@ -71,33 +51,31 @@ class _Recorded:
     problems: list[str]
 
 
-def run_system(
-    system: System, settings: Settings, run_paths: RunPaths, notify: Notify = lambda _: None
-) -> SystemVerdict:
+def run_system(system: System, settings: Settings, run_paths: RunPaths, notify: Notify = lambda _: None) -> Verdict:
     """Run and judge a system, and write the reports. Raises HarnessError if it cannot be started as asked."""
     workload = chosen_workload(system, settings.workload)
     model = _model(system, workload, settings.model)
     recorded = run_interruptibly(_record(system, workload, settings, run_paths, notify))
     notify(f"judging {len(recorded.history.operations):,} operations")
-    verdict = SystemVerdict(
-        **asdict(judge(model, recorded.history, settings.deadline_s)),
-        system=system.name,
-        options={name: redacted(str(value), system.options) for name, value in system.options.items()},
-        workload=workload.name,
-        seed=settings.seed,
-        run=str(run_paths.root),
-        faults=recorded.faults,
-        crashes=[redacted(crash, system.options) for crash in recorded.crashes],
-        failures=frequent_failures(recorded.history.operations),
-    )
+    history = check_history(model, recorded.history, settings.deadline_s)
+    verdict = Verdict(checks=[])
     if system.manifest is not None:
-        notify("judging the traces")
-        verdict = _with_traces(verdict, system, run_paths)
-    reasons = [redacted(reason, system.options) for reason in recorded.problems + verdict.reasons]
-    verdict = replace(
-        verdict, reasons=reasons, status="refused" if verdict.anomalies else "undecided" if reasons else "accepted"
+        notify("checking the traces")
+        try:
+            verdict = run_interruptibly(judge_events(system, run_paths)).verdict
+        except HarnessError as error:
+            verdict = Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
+    notes = [redacted(crash, system.options) for crash in recorded.crashes]
+    if history.anomalies and recorded.faults:
+        notes.append("a fault near an anomaly need not be its cause; try again with --faults none")
+    options = {name: redacted(str(value), system.options) for name, value in system.options.items()}
+    verdict = replace(verdict, run=str(run_paths.root)).extended(
+        replace(history, reasons=[redacted(reason, system.options) for reason in history.reasons]),
+        run_check((), (redacted(problem, system.options) for problem in recorded.problems)),
+        notes=notes,
+        about={**options, "system": system.name, "workload": workload.name, "seed": str(settings.seed)},
     )
-    write_reports(verdict, recorded.history, run_paths.root)
+    write_reports(verdict, run_paths.root, history=recorded.history)
     return verdict
 
 
@@ -105,7 +83,8 @@ def on_timeline(faults: Sequence[Injected]) -> list[Fault]:
     """The faults as a history records them."""
     return [
         Fault(
-            name=each.kind if each.took_effect else f"{each.kind} (no effect)",
+            name=each.kind,
+            took_effect=each.took_effect,
             nodes=each.nodes,
             start_us=int(each.start_s * 1e6),
             end_us=int(each.end_s * 1e6),
@@ -147,18 +126,3 @@ async def _record(
             history = History(list(load.operations.values()), on_timeline(injector.injected))
             write_history(history, run_paths.history)
     return _Recorded(history, injector.injected, cluster.crashes, problems + load.never_succeeded())
-
-
-def _with_traces(verdict: SystemVerdict, system: System, run_paths: RunPaths) -> SystemVerdict:
-    try:
-        checked = run_interruptibly(judge_events(system, run_paths))
-    except HarnessError as error:
-        return replace(verdict, traces="unchecked", reasons=[*verdict.reasons, str(error)])
-    verdict = replace(verdict, traces=checked.verdict.status, events=checked.verdict.events)
-    if verdict.traces == "unchecked":
-        return replace(verdict, reasons=[*verdict.reasons, f"the traces: {checked.text.strip()}"])
-    if verdict.traces == "refused":
-        anomaly = Anomaly("refused-trace", checked.text.strip(), ())
-        counts = {**verdict.anomaly_counts, anomaly.name: len(checked.verdict.refused) or 1}
-        return replace(verdict, anomalies=[*verdict.anomalies, anomaly], anomaly_counts=counts)
-    return verdict

@@ -14,13 +14,26 @@ from typing import Final
 
 import msgspec
 
+from checker.errors import CannotCheck
 from checker.history.amberio.traced import lines_of
-from checker.operations import read_lines
-from checker.run_file import ArchiveKeys
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
 _KINDS: Final = ("Ship", "Shipped", "Probe", "Invalidate", "Finalize")
+
+
+class ArchiveKeys(msgspec.Struct, frozen=True):
+    """A key in the archive is `prefix` followed by a path. Only paths that begin with `paths` are checked.
+
+    `modes` has the archive mode of the paths with each prefix; the longest one counts.
+    """
+
+    prefix: str
+    paths: str
+    modes: dict[str, str] = {}
+
+    def mode_of(self, path: str) -> str | None:
+        return self.modes.get(max(filter(path.startswith, self.modes), key=len, default=""))
 
 
 class Arrival(msgspec.Struct, frozen=True):
@@ -60,7 +73,10 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 def check(run: Path, keys: ArchiveKeys) -> list[str]:
     """The first contradictions between a run's traces and its archive's record. Raises CannotCheck."""
-    writes = read_lines(run / RECORD, Arrival, "run.json says that the run has this record")
+    try:
+        writes = msgspec.json.Decoder(Arrival).decode_lines((run / RECORD).read_bytes())
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{run / RECORD}: {error}; run.json says that the run has this record") from error
     return list(islice(accusations(writes, archive_events(run / "traces"), keys), LINES_MAX))
 
 

@@ -9,8 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from checker.operations import Operation
-from checker.verdict import HistoryFault
+from checker.history.amberio.operations import ObjectOperation
+from checker.verdict import Anomaly
 
 READS: Final = frozenset(("get", "list", "list_versions"))
 """All other kinds are writes, and have a write id."""
@@ -20,28 +20,30 @@ RANGE_NOT_SATISFIABLE: Final = 416
 SERVER_ERROR: Final = 500
 
 
-def check(operations: Iterable[Operation]) -> list[HistoryFault]:
+def check(operations: Iterable[ObjectOperation]) -> list[Anomaly]:
     """The faults in each client's lines."""
-    by_client: defaultdict[str, list[Operation]] = defaultdict(list)
-    faults: list[HistoryFault] = []
+    by_client: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
+    anomalies: list[Anomaly] = []
     for operation in operations:
         if operation.after is not None:
             by_client[operation.client].append(operation)
             if operation.is_write != (operation.kind not in READS):
-                faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
-        faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
+                anomalies.append(operation.anomaly("client", f"its write id is {operation.write_id or 'none'}"))
+        anomalies += _check_status(operation) if operation.is_write else _check_outcome(operation)
         if operation.outcome == "ok":
-            faults += _check_response(operation)
+            anomalies += _check_response(operation)
         if operation.generation == 0 and operation.deleted:
-            faults.append(_fault(operation, "its answer reports the deletion of a path that was never written"))
+            anomalies.append(
+                operation.anomaly("client", "its answer reports the deletion of a path that was never written")
+            )
         if operation.kind == "get" and operation.condition != "none":
-            faults += _check_condition(operation)
+            anomalies += _check_condition(operation)
     for own in by_client.values():
-        faults += _check_sequence(own)
-    return faults
+        anomalies += _check_sequence(own)
+    return anomalies
 
 
-def _check_sequence(own: Sequence[Operation]) -> Iterator[HistoryFault]:
+def _check_sequence(own: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     before = 0
     ended_us = 0
     for operation in own:
@@ -49,43 +51,45 @@ def _check_sequence(own: Sequence[Operation]) -> Iterator[HistoryFault]:
             text = (
                 f"it came after the client's operation {operation.after}, but the history has {before or 'none'} there"
             )
-            yield _fault(operation, text)
+            yield operation.anomaly("client", text)
         if operation.invoke_us < ended_us:
-            yield _fault(operation, f"it began before {operation.client}/{before} had ended")
+            yield operation.anomaly("client", f"it began before {operation.client}/{before} had ended")
         before = operation.op
         ended_us = operation.invoke_us if operation.return_us is None else operation.return_us
 
 
-def _check_status(operation: Operation) -> Iterator[HistoryFault]:
+def _check_status(operation: ObjectOperation) -> Iterator[Anomaly]:
     """A write succeeded if its status says so."""
     if operation.status is None or operation.outcome == "unknown":
         return
     if (operation.outcome == "ok") != (operation.status < REDIRECTION):
-        yield _fault(operation, f"its outcome is {operation.outcome}, but its status {operation.status}")
+        yield operation.anomaly("client", f"its outcome is {operation.outcome}, but its status {operation.status}")
 
 
-def _check_outcome(read: Operation) -> Iterator[HistoryFault]:
+def _check_outcome(read: ObjectOperation) -> Iterator[Anomaly]:
     """A read may succeed with the status "not found". No other rule looks at one that failed, so it must be empty."""
     if read.outcome == "ok" and (read.status or 0) >= SERVER_ERROR:
-        yield _fault(read, f"its outcome is ok, but its status {read.status}")
+        yield read.anomaly("client", f"its outcome is ok, but its status {read.status}")
     found = read.generation, read.sha256, read.paths, read.listed, read.versions
     if read.outcome == "failed" and any(each is not None for each in found):
-        yield _fault(read, "it failed, but has an answer")
+        yield read.anomaly("client", "it failed, but has an answer")
 
 
-def _check_response(operation: Operation) -> Iterator[HistoryFault]:
+def _check_response(operation: ObjectOperation) -> Iterator[Anomaly]:
     """The other rules go by generations and entries, so a success without them would escape them all."""
     result = operation.generation, operation.paths, operation.listed, operation.versions
     if all(each is None for each in result) and operation.status != RANGE_NOT_SATISFIABLE:
-        yield _fault(operation, "it succeeded, but has neither a generation nor entries")
+        yield operation.anomaly("client", "it succeeded, but has neither a generation nor entries")
     if None not in (operation.of_version, operation.version) and operation.of_version != operation.version:
-        yield _fault(operation, f"it named version {operation.of_version}, and was answered with {operation.version}")
+        yield operation.anomaly(
+            "client", f"it named version {operation.of_version}, and was answered with {operation.version}"
+        )
     is_absent = operation.deleted or not operation.generation or (operation.status or 0) >= REDIRECTION
     if operation.kind == "get" and operation.sha256 is not None and is_absent:
-        yield _fault(operation, "it was shown a body, though its answer says that there is none")
+        yield operation.anomaly("client", "it was shown a body, though its answer says that there is none")
 
 
-def _check_condition(read: Operation) -> Iterator[HistoryFault]:
+def _check_condition(read: ObjectOperation) -> Iterator[Anomaly]:
     if read.outcome != "ok" or read.deleted is not False or read.etag is None:
         return  # there was no object to evaluate the condition on
     is_met = {
@@ -97,10 +101,4 @@ def _check_condition(read: Operation) -> Iterator[HistoryFault]:
     if is_met != was_shown:
         shown = "was shown the object" if was_shown else "was shown nothing"
         wanted = f" {read.condition_etag}" if read.condition_etag else ""
-        yield _fault(read, f"it asked for {read.condition}{wanted}, found the etag {read.etag}, and {shown}")
-
-
-def _fault(operation: Operation, text: str) -> HistoryFault:
-    return HistoryFault(
-        key=operation.path, rule="client", text=f"{operation.id} ({operation.kind}): {text}", operations=[operation.id]
-    )
+        yield read.anomaly("client", f"it asked for {read.condition}{wanted}, found the etag {read.etag}, and {shown}")

@@ -7,11 +7,11 @@ null version.
 from collections.abc import Collection, Iterator, Sequence
 
 from checker.history.amberio.generations import NULL_VERSION
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import Served, TracedEvent
-from checker.operations import Operation
 
 
-def check(served: Served, operations: Sequence[Operation]) -> Iterator[tuple[Operation, str]]:
+def check(served: Served, operations: Sequence[ObjectOperation]) -> Iterator[tuple[ObjectOperation, str]]:
     """Each read that returned something other than its generation had, and what."""
     succeeded = [each for each in operations if each.outcome == "ok"]
     bodies = {(each.path, each.etag): each.sha256 for each in succeeded if each.sha256 and each.of_version is None}
@@ -26,7 +26,7 @@ def check(served: Served, operations: Sequence[Operation]) -> Iterator[tuple[Ope
                 yield read, f"it got other bytes than those of the etag {read.etag}"
 
 
-def _check_content(read: Operation, proposals: Sequence[TracedEvent]) -> Iterator[tuple[Operation, str]]:
+def _check_content(read: ObjectOperation, proposals: Sequence[TracedEvent]) -> Iterator[tuple[ObjectOperation, str]]:
     is_proposed = any(read.etag in (None, each.etag) and read.deleted in (None, each.deleted) for each in proposals)
     if proposals and not is_proposed:
         found = "a deletion" if read.deleted else f"the etag {read.etag}"
@@ -34,8 +34,8 @@ def _check_content(read: Operation, proposals: Sequence[TracedEvent]) -> Iterato
 
 
 def _check_null_version(
-    read: Operation, proposals: Sequence[TracedEvent], makers: Sequence[TracedEvent]
-) -> Iterator[tuple[Operation, str]]:
+    read: ObjectOperation, proposals: Sequence[TracedEvent], makers: Sequence[TracedEvent]
+) -> Iterator[tuple[ObjectOperation, str]]:
     is_found = (read.version, read.etag) != (None, None)
     if all((NULL_VERSION in each.versions) != is_found for each in proposals):
         found = "a" if is_found else "no"

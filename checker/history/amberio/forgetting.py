@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 
 COLLECT: Final = b'"event":"Collect"'
 
@@ -74,8 +74,8 @@ def forgotten(run: Path) -> dict[str, Forgotten]:
 
 
 def understood(
-    operations: Sequence[Operation], listed: Iterable[tuple[int, Operation]], known: Forgotten
-) -> tuple[list[Operation], list[tuple[int, Operation]]]:
+    operations: Sequence[ObjectOperation], listed: Iterable[tuple[int, ObjectOperation]], known: Forgotten
+) -> tuple[list[ObjectOperation], list[tuple[int, ObjectOperation]]]:
     """The same operations and lists, with "nothing was ever there" replaced by a forgotten tombstone: the first one
     that is not older than what other clients had already been answered."""
     listed = list(listed)
@@ -86,7 +86,7 @@ def understood(
     newest = 0
     so_far = [newest := max(newest, number) for _, number in answered]
 
-    def tombstone(operation: Operation) -> int:
+    def tombstone(operation: ObjectOperation) -> int:
         before = bisect_left(answered, (operation.invoke_us, 0))
         least = so_far[before - 1] if before else 0
         return next((number for number in (0, *known.tombstones) if number >= least), 0)
@@ -97,7 +97,7 @@ def understood(
     )
 
 
-def _with_tombstone(operation: Operation, tombstone: int) -> Operation:
+def _with_tombstone(operation: ObjectOperation, tombstone: int) -> ObjectOperation:
     if tombstone == 0:
         return operation
     if operation.outcome != "ok":  # refused because it found nothing, which fits this tombstone as well as another

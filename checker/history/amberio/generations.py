@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from checker.history.amberio.forgetting import NOTHING, Forgotten
-from checker.operations import Operation
-from checker.verdict import HistoryFault
+from checker.history.amberio.operations import ObjectOperation
+from checker.verdict import Anomaly
 
 PRECONDITION_FAILED: Final = 412
 NEVER_WRITTEN: Final = 404
@@ -48,13 +48,13 @@ class Generation:
     )
 
     def __init__(self) -> None:
-        self.maker: Operation | None = None  # the write that made it, if only one can have done so
-        self.begun: Operation | None = None  # of the writes that may have made it, the one invoked first
-        self.claimants: list[Operation] = []  # deletes, one of which made it
-        self.visitors: list[Operation] = []  # deletes of a version, one of which may have made it
-        self.first_answered: Operation | None = None  # of the operations answered with it, the first to return
-        self.last_asked: Operation | None = None  # of those that saw it as the current one, the last invoked
-        self.scenario: Operation | None = None  # the operation that showed the following
+        self.maker: ObjectOperation | None = None  # the write that made it, if only one can have done so
+        self.begun: ObjectOperation | None = None  # of the writes that may have made it, the one invoked first
+        self.claimants: list[ObjectOperation] = []  # deletes, one of which made it
+        self.visitors: list[ObjectOperation] = []  # deletes of a version, one of which may have made it
+        self.first_answered: ObjectOperation | None = None  # of the operations answered with it, the first to return
+        self.last_asked: ObjectOperation | None = None  # of those that saw it as the current one, the last invoked
+        self.scenario: ObjectOperation | None = None  # the operation that showed the following
         self.deleted: bool | None = None
         self.etag: str | None = None
         self.sha256: str | None = None
@@ -66,11 +66,11 @@ class Generation:
     def content(self) -> Content:
         return Content(self.deleted, self.etag, self.sha256, self.size_bytes, self.note, self.modified)
 
-    def answered(self, operation: Operation) -> None:
+    def answered(self, operation: ObjectOperation) -> None:
         if self.first_answered is None or returned_us(operation) < returned_us(self.first_answered):
             self.first_answered = operation
 
-    def seen(self, operation: Operation) -> None:
+    def seen(self, operation: ObjectOperation) -> None:
         """Record that the operation was answered with this as the current generation."""
         self.answered(operation)
         if self.last_asked is None or operation.invoke_us > self.last_asked.invoke_us:
@@ -84,10 +84,10 @@ class Sighting(NamedTuple):
     is_there: bool
     first: int
     last: int
-    operation: Operation
+    operation: ObjectOperation
 
 
-def returned_us(operation: Operation) -> int:
+def returned_us(operation: ObjectOperation) -> int:
     return AFTER_ALL if operation.return_us is None else operation.return_us
 
 
@@ -102,34 +102,34 @@ class Known:
     def __init__(
         self,
         path: str,
-        operations: Sequence[Operation],
-        listed: Sequence[tuple[int, Operation]],
+        operations: Sequence[ObjectOperation],
+        listed: Sequence[tuple[int, ObjectOperation]],
         written: frozenset[str],
         forgotten: Forgotten = NOTHING,
     ) -> None:
         self.path = path
         self.forgotten = forgotten
         self.written = written
-        self.faults: list[HistoryFault] = []
+        self.anomalies: list[Anomaly] = []
         self.generations: dict[int, Generation] = {0: Generation()}
-        self.refused: list[Operation] = []
-        self.attempts: defaultdict[str, list[Operation]] = defaultdict(list)
-        self.failed_puts: list[Operation] = []
-        self.spare: list[Operation] = []
+        self.refused: list[ObjectOperation] = []
+        self.attempts: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
+        self.failed_puts: list[ObjectOperation] = []
+        self.spare: list[ObjectOperation] = []
         self.sightings: list[Sighting] = []
-        self.currents: dict[tuple[int, int | None], Operation] = {}
-        self.version_deletes: defaultdict[int, list[Operation]] = defaultdict(list)
-        self.made_versions: dict[int, Operation] = {}
+        self.currents: dict[tuple[int, int | None], ObjectOperation] = {}
+        self.version_deletes: defaultdict[int, list[ObjectOperation]] = defaultdict(list)
+        self.made_versions: dict[int, ObjectOperation] = {}
         self.has_versions = any(each.kind == "mark" or each.of_version is not None for each in operations)
         for number, operation in listed:
             self.of(number).seen(operation)
         for operation in operations:
             self._sort(operation)
 
-    def fault(self, rule: str, text: str, *operations: Operation) -> None:
-        names = list(dict.fromkeys(operation.id for operation in operations))
-        if not any(fault.rule == rule and fault.operations == names for fault in self.faults):
-            self.faults.append(HistoryFault(key=self.path, rule=rule, text=text, operations=names))
+    def report(self, rule: str, text: str, *operations: ObjectOperation) -> None:
+        witness = tuple({each.id: each.as_operation() for each in operations}.values())
+        if not any(each.name == rule and each.witness == witness for each in self.anomalies):
+            self.anomalies.append(Anomaly(rule, text, witness, self.path))
 
     def of(self, number: int) -> Generation:
         found = self.generations.get(number)
@@ -137,7 +137,7 @@ class Known:
             found = self.generations[number] = Generation()
         return found
 
-    def show(self, number: int, shown: Content, operation: Operation) -> None:
+    def show(self, number: int, shown: Content, operation: ObjectOperation) -> None:
         """Record the content that an answer shows for a generation; it must be the same in every answer."""
         generation = self.of(number)
         if generation.scenario is None:
@@ -150,7 +150,7 @@ class Known:
             return
         for name, mine, other in zip(Content._fields, shown, known, strict=True):
             if mine is not None and other is not None and mine != other:
-                self.fault(
+                self.report(
                     "one-content",
                     f"generation {number} is one thing to {operation.id} ({name} {mine}) "
                     f"and another to {generation.scenario.id} ({name} {other})",
@@ -165,7 +165,7 @@ class Known:
         generation.note = generation.note or shown.note
         generation.modified = generation.modified or shown.modified
 
-    def show_version(self, version: int, shown: Content, operation: Operation) -> None:
+    def show_version(self, version: int, shown: Content, operation: ObjectOperation) -> None:
         """Record a version: it is the content of the generation that names it. The null version has no such name."""
         if version == NULL_VERSION:
             return
@@ -173,7 +173,7 @@ class Known:
         self.of(version).answered(operation)
         self.show(version, shown, operation)
 
-    def _sort(self, operation: Operation) -> None:
+    def _sort(self, operation: ObjectOperation) -> None:
         if operation.kind == "get":
             if operation.outcome == "ok" and operation.generation is not None:
                 self._read(operation, operation.generation)
@@ -187,7 +187,7 @@ class Known:
         if operation.outcome == "failed" and operation.kind == "put":
             self.failed_puts.append(operation)
 
-    def _read(self, operation: Operation, number: int) -> None:
+    def _read(self, operation: ObjectOperation, number: int) -> None:
         self.of(number).seen(operation)
         content = content_of(operation)
         if operation.of_version is None:
@@ -205,16 +205,16 @@ class Known:
                 self.show_version(operation.of_version, content, operation)
 
 
-def content_of(operation: Operation) -> Content:
+def content_of(operation: ObjectOperation) -> Content:
     return Content(
         operation.deleted, operation.etag, operation.sha256, operation.size_bytes, operation.note, operation.modified
     )
 
 
-def _is_other_generation(operation: Operation) -> bool:
+def _is_other_generation(operation: ObjectOperation) -> bool:
     return operation.condition == "generation_is" and operation.status == CONFLICT
 
 
-def _found_nothing(operation: Operation) -> bool:
+def _found_nothing(operation: ObjectOperation) -> bool:
     """Was it refused because there is nothing at its path? Not if it concerned a version, or the source of a copy."""
     return operation.status == NEVER_WRITTEN and operation.source is None and operation.of_version is None

@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from checker.history.amberio.generations import NULL_VERSION, Content, Generation, Known, Sighting
+from checker.history.amberio.operations import ListedVersion, ObjectOperation
 from checker.history.amberio.order import Order
 from checker.history.amberio.preconditions import is_live
-from checker.operations import ListedVersion, Operation
 
 Judged = Mapping[str, Order]
 
 
-def paths_in(lists: Iterable[Operation]) -> set[str]:
+def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
     """Every path that appears in one of these lists."""
     found: set[str] = set()
     for each in lists:
@@ -19,22 +19,22 @@ def paths_in(lists: Iterable[Operation]) -> set[str]:
     return found
 
 
-def check(judged: Judged, lists: Sequence[Operation]) -> None:
+def check(checked: Judged, lists: Sequence[ObjectOperation]) -> None:
     """Check each list against each path that it should have. What it shows of versions is left to versions.check."""
     for operation in lists:
         if operation.listed is not None:
-            _check_objects(judged, operation, dict(operation.listed))
+            _check_objects(checked, operation, dict(operation.listed))
         elif operation.versions is not None:
             by_path: dict[str, list[ListedVersion]] = {}
             for version in operation.versions:
                 by_path.setdefault(version.path, []).append(version)
-            for path, order in judged.items():
+            for path, order in checked.items():
                 if path.startswith(operation.path):
                     _see_versions(order, operation, by_path.get(path, []))
 
 
-def _check_objects(judged: Judged, operation: Operation, etags: Mapping[str, str]) -> None:
-    for path, order in judged.items():
+def _check_objects(checked: Judged, operation: ObjectOperation, etags: Mapping[str, str]) -> None:
+    for path, order in checked.items():
         if not path.startswith(operation.path):
             continue
         etag = etags.get(path)
@@ -47,14 +47,14 @@ def _check_objects(judged: Judged, operation: Operation, etags: Mapping[str, str
 
         if not order.may_have_found(operation, shows):
             what = "not there" if etag is None else f"there with etag {etag}"
-            order.known.fault(
+            order.known.report(
                 "listed-rightly",
                 f"{operation.id} (list) was told that the path is {what}, which it was not at any moment meanwhile",
                 operation,
             )
 
 
-def _see_versions(order: Order, operation: Operation, listed: Sequence[ListedVersion]) -> None:
+def _see_versions(order: Order, operation: ObjectOperation, listed: Sequence[ListedVersion]) -> None:
     known = order.known
     first, last = order.numbers[order.window(operation)[0]], order.newest_in(operation)
     there = {version.version for version in listed}
@@ -71,11 +71,11 @@ def _see(known: Known, sighting: Sighting, version: ListedVersion) -> None:
     known.show(version.version, Content(version.deleted, version.etag), sighting.operation)
 
 
-def check_copies(judged: Judged, copies: Sequence[Operation]) -> None:
+def check_copies(checked: Judged, copies: Sequence[ObjectOperation]) -> None:
     """A copy has the content of its source. If that was uploaded in parts, the etag differs, but not the bytes."""
     for copy in copies:
         assert copy.generation is not None and copy.source is not None
-        made = judged[copy.path].known.generations[copy.generation]
+        made = checked[copy.path].known.generations[copy.generation]
 
         def is_source(number: int, generation: Generation, made: Generation = made) -> bool:
             has_etag = made.etag is None or generation.etag in (None, made.etag) or "-" in (generation.etag or "")
@@ -84,7 +84,7 @@ def check_copies(judged: Judged, copies: Sequence[Operation]) -> None:
             return is_live(number, generation) is not False and has_etag and has_bytes and has_size
 
         if copy.source_version:
-            source = judged[copy.source]
+            source = checked[copy.source]
             first, last = source.numbers[source.window(copy)[0]], source.newest_in(copy)
             source.known.sightings.append(Sighting(copy.source_version, True, first, last, copy))
             has_source = copy.source_version not in source.known.generations or is_source(
@@ -92,9 +92,9 @@ def check_copies(judged: Judged, copies: Sequence[Operation]) -> None:
             )
         else:
             # the null version, if named, was current at some time, but no answer shows when
-            has_source = copy.source_version is not None or judged[copy.source].may_have_found(copy, is_source)
+            has_source = copy.source_version is not None or checked[copy.source].may_have_found(copy, is_source)
         if not has_source:
-            judged[copy.path].known.fault(
+            checked[copy.path].known.report(
                 "copied-rightly",
                 f"{copy.id} (copy) made generation {copy.generation} with etag {made.etag}, {made.size_bytes} bytes "
                 f"and sha256 {made.sha256}, which {copy.source} had not at any moment meanwhile",

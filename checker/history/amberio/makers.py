@@ -16,8 +16,8 @@ from checker.history.amberio.generations import (
     content_of,
     returned_us,
 )
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.order import Order
-from checker.operations import Operation
 
 HOLD_ON_OBJECTS_ONLY: Final = frozenset({"exists", "etag_is", "generation_is"})
 """A delete with one of these conditions made the generation in its answer, unless it is the one that it found."""
@@ -33,7 +33,7 @@ def settle(known: Known) -> None:
     _settle_amended(known)
 
 
-def _settle_write(known: Known, attempts: list[Operation]) -> None:
+def _settle_write(known: Known, attempts: list[ObjectOperation]) -> None:
     """Settle all operations with one write id: a write, and later retries of it by clients."""
     first = min(attempts, key=lambda operation: operation.invoke_us)
     answered = [operation for operation in attempts if operation.outcome == "ok" and operation.generation is not None]
@@ -46,7 +46,7 @@ def _settle_write(known: Known, attempts: list[Operation]) -> None:
             _settle_delete(known, operation)
 
 
-def _settle_delete(known: Known, operation: Operation) -> None:
+def _settle_delete(known: Known, operation: ObjectOperation) -> None:
     number = operation.generation
     assert number is not None
     generation = known.of(number)
@@ -61,7 +61,7 @@ def _settle_delete(known: Known, operation: Operation) -> None:
         generation.claimants.append(operation)
 
 
-def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> None:
+def _settle_made(known: Known, first: ObjectOperation, answered: list[ObjectOperation]) -> None:
     number = min(operation.generation or 0 for operation in answered)
     for operation in answered:
         assert operation.generation is not None
@@ -71,7 +71,7 @@ def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> N
             known.show(operation.generation, content_of(operation), operation)
             _check_name(known, operation)
         if operation.generation != number:
-            known.fault(
+            known.report(
                 "write-once",
                 f"the write id {operation.write_id} was answered with generation {number}, "
                 f"and in {operation.id} with generation {operation.generation}",
@@ -80,7 +80,7 @@ def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> N
             generation.begun = first
     generation = known.of(number)
     if generation.maker is not None:
-        known.fault(
+        known.report(
             "one-writer",
             f"two writes both reported making generation {number}: {generation.maker.id}, {first.id}",
             generation.maker,
@@ -89,11 +89,11 @@ def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> N
     generation.maker = generation.begun = first
 
 
-def _check_name(known: Known, operation: Operation) -> None:
+def _check_name(known: Known, operation: ObjectOperation) -> None:
     """A versioned write makes a version named by its generation; any other write makes the null version."""
     version = operation.version or NULL_VERSION
     if version != (operation.generation if operation.versioned else NULL_VERSION):
-        known.fault(
+        known.report(
             "version-named",
             f"{operation.id} ({operation.kind}) made generation {operation.generation} and was told that this is "
             f"version {version or 'null'}",
@@ -106,13 +106,13 @@ def _check_name(known: Known, operation: Operation) -> None:
 def _settle_tombstones(known: Known) -> None:
     """Find the maker of each tombstone: the claimant whose precondition held; without one, it may be any of them."""
     unknown = min((each for each in known.spare if _may_delete(each)), key=_invoked_us, default=None)
-    late: list[Operation] = []
+    late: list[ObjectOperation] = []
     for number, generation in known.generations.items():
         claimants = sorted(generation.claimants, key=_invoked_us)
         if not claimants:
             continue
         if generation.maker is not None:
-            known.fault(
+            known.report(
                 "one-writer",
                 f"generation {number} was written by {generation.maker.id} and deleted by {claimants[0].id}",
                 generation.maker,
@@ -121,7 +121,7 @@ def _settle_tombstones(known: Known) -> None:
             continue
         certain = [operation for operation in claimants if operation.condition in HOLD_ON_OBJECTS_ONLY]
         if len({operation.write_id for operation in certain}) > 1:
-            known.fault(
+            known.report(
                 "one-writer",
                 f"two conditional deletes both reported making generation {number}: {certain[0].id}, {certain[1].id}",
                 *certain[:2],
@@ -140,7 +140,7 @@ def _settle_tombstones(known: Known) -> None:
 
 def _settle_by_content(known: Known) -> None:
     """Match puts of unknown outcome with the bodies that were read: a read shows which generation a put made."""
-    by_body: defaultdict[str, list[Operation]] = defaultdict(list)
+    by_body: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     for operation in sorted(known.spare, key=_invoked_us, reverse=True):
         if operation.kind == "put" and operation.sha256 is not None:
             by_body[operation.sha256].append(operation)
@@ -186,7 +186,7 @@ def _shows_again(known: Known, number: int, generation: Generation) -> bool:
     return any(each.kind == "copy" or number not in known.made_versions for each in may)
 
 
-def _may_show_again(write: Operation) -> bool:
+def _may_show_again(write: ObjectOperation) -> bool:
     """May it make a generation whose body was written before?"""
     return write.kind in ("copy", "tag") or write.of_version is not None
 
@@ -197,7 +197,7 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
     generation.begun = scenario  # so that it is reported only once
     for other_number, other in known.generations.items():
         if other is not generation and other.sha256 == generation.sha256 and other.maker is not None:
-            known.fault(
+            known.report(
                 "write-once",
                 f"{scenario.id} read the body of {other.maker.id} at generation {number}, "
                 f"but that write made generation {other_number}",
@@ -207,7 +207,7 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
             return
     for failed in known.failed_puts:
         if failed.sha256 == generation.sha256:
-            known.fault(
+            known.report(
                 "failed-without-effect",
                 f"{scenario.id} read the body of {failed.id} at generation {number}, but that write had failed "
                 f"(status {failed.status})",
@@ -215,7 +215,7 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
                 failed,
             )
             return
-    known.fault(
+    known.report(
         "written-bytes",
         f"{scenario.id} read generation {number} with a body (sha256 {generation.sha256}) that no client wrote",
         scenario,
@@ -225,7 +225,7 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
 def _settle_visited(known: Known) -> None:
     """Generations that deletes of versions were answered with: made by one of those, or by an unknown write."""
     earliest = min(known.spare, key=_invoked_us, default=None)
-    late: list[Operation] = []
+    late: list[ObjectOperation] = []
     for number, generation in known.generations.items():
         visitors = sorted(generation.visitors, key=_invoked_us)
         if not visitors:
@@ -249,7 +249,7 @@ def _settle_amended(known: Known) -> None:
         pairs = zip(Content._fields, before.content, generation.content, strict=True)
         for name, old, new in pairs:
             if old is not None and new is not None and old != new:
-                known.fault(
+                known.report(
                     "content-kept",
                     f"{generation.maker.id} (tag) made generation {number}, whose {name} is {new}; that of generation "
                     f"{number - 1} is {old}",
@@ -272,7 +272,7 @@ class _Demand(NamedTuple):
     deleted: bool | None
     answered_us: int
     answered_number: int
-    answered: Operation
+    answered: ObjectOperation
 
 
 def check_unmade(order: Order) -> None:
@@ -288,7 +288,7 @@ def check_unmade(order: Order) -> None:
     for demand in demands:
         if not _matched(demand, spare, makes):
             what = "something" if demand.deleted is None else "a tombstone" if demand.deleted else "an object"
-            known.fault(
+            known.report(
                 "written-once",
                 f"{demand.answered.id} ({demand.answered.kind}) returned generation {demand.answered_number}, but no "
                 f"write can have made generation {demand.number} ({what}) by then",
@@ -297,7 +297,7 @@ def check_unmade(order: Order) -> None:
             return
 
 
-def _matched(demand: _Demand, spare: list[Operation], makes: dict[int, _Demand]) -> bool:
+def _matched(demand: _Demand, spare: list[ObjectOperation], makes: dict[int, _Demand]) -> bool:
     """Find a write for the demand, reassigning others if need be: one augmenting path of a maximum matching."""
     taken_by: dict[int, tuple[_Demand, int | None]] = {}  # by write: its new demand, and what that gives up
     waiting: deque[tuple[_Demand, int | None]] = deque([(demand, None)])
@@ -321,13 +321,13 @@ def _move(free: int | None, taken_by: dict[int, tuple[_Demand, int | None]], mak
         free = gives_up
 
 
-def _may_make(write: Operation, demand: _Demand) -> bool:
+def _may_make(write: ObjectOperation, demand: _Demand) -> bool:
     if demand.deleted is None or write.of_version is not None:
         return True
     return demand.deleted == _may_delete(write)
 
 
-def _may_delete(write: Operation) -> bool:
+def _may_delete(write: ObjectOperation) -> bool:
     return write.kind in ("delete", "mark")
 
 
@@ -356,11 +356,11 @@ def _unmade(order: Order, limit: int) -> Iterator[int]:
         previous = number
 
 
-def _invoked_us(operation: Operation) -> int:
+def _invoked_us(operation: ObjectOperation) -> int:
     return operation.invoke_us
 
 
-def _found_it_deleted(delete: Operation) -> bool:
+def _found_it_deleted(delete: ObjectOperation) -> bool:
     """Its condition holds on tombstones only, or on just this generation, so its answer is what it found."""
     return delete.condition == "absent" or (
         delete.condition == "generation_is" and delete.generation == delete.condition_generation

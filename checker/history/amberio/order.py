@@ -5,11 +5,11 @@ from collections.abc import Callable
 from typing import Final
 
 from checker.history.amberio.generations import AFTER_ALL, Generation, Known, returned_us
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 
 LAST_LOOK: Final = "final-"
 """Prefix of the clients that read everything once the cluster has healed."""
-Answered = tuple[int, int, Operation | None]
+Answered = tuple[int, int, ObjectOperation | None]
 
 
 class Order:
@@ -29,7 +29,7 @@ class Order:
     def check(self) -> None:
         """Check the inequality; its left side is kept for each known generation."""
         generations = self.known.generations
-        latest: Operation | None = None
+        latest: ObjectOperation | None = None
         latest_us, latest_number, latest_made = -1, 0, False
         for at, number in enumerate(self.numbers):
             generation = generations[number]
@@ -43,7 +43,7 @@ class Order:
             if asked is not None and asked.invoke_us > latest_us:
                 latest_us, latest, latest_number, latest_made = asked.invoke_us, asked, number, False
 
-    def window(self, operation: Operation) -> tuple[int, int]:
+    def window(self, operation: ObjectOperation) -> tuple[int, int]:
         """The positions of the first and the last generation that the operation may have found.
 
         From the newest that certainly took effect before it began, to the newest that may have done so before it ended.
@@ -52,7 +52,7 @@ class Order:
         last = bisect_right(self._latest_asked, returned_us(operation)) - 1
         return first, max(first, last)
 
-    def may_have_found(self, operation: Operation, holds: Callable[[int, Generation], bool]) -> bool:
+    def may_have_found(self, operation: ObjectOperation, holds: Callable[[int, Generation], bool]) -> bool:
         """May it have found a generation for which `holds` is true? Yes, if it may have found one that is unknown."""
         first, last = self.window(operation)
         return any(
@@ -60,14 +60,14 @@ class Order:
             for at in range(first, last + 1)
         )
 
-    def newest_in(self, operation: Operation) -> int:
+    def newest_in(self, operation: ObjectOperation) -> int:
         """The newest generation that may have existed before the operation ended, even if only its number is known."""
         _, last = self.window(operation)
         if last + 1 < len(self.numbers):
             return self.numbers[last + 1] - 1
         return AFTER_ALL if self._has_unknown_after(last, operation) else self.numbers[last]
 
-    def _has_unknown_after(self, at: int, operation: Operation) -> bool:
+    def _has_unknown_after(self, at: int, operation: ObjectOperation) -> bool:
         """May there have been a later generation that appears in no answer?"""
         if at + 1 < len(self.numbers):
             return self.numbers[at + 1] != self.numbers[at] + 1
@@ -84,16 +84,16 @@ class Order:
             found[at] = earliest
         return found
 
-    def _fault(self, late: Operation, number: int, made: bool, early: Operation, early_number: int) -> None:
-        fault = self.known.fault
+    def _fault(self, late: ObjectOperation, number: int, made: bool, early: ObjectOperation, early_number: int) -> None:
+        report = self.known.report
         before = (
             f"{early.id} ({early.kind}) had returned generation {early_number} before {late.id} ({late.kind}) began"
         )
         if made and number == early_number:
-            fault("no-future", f"{before}, which is the write that made it", early, late)
+            report("no-future", f"{before}, which is the write that made it", early, late)
         elif made:
-            fault("write-order", f"{before}, which then made generation {number}", early, late)
+            report("write-order", f"{before}, which then made generation {number}", early, late)
         elif late.client.startswith(LAST_LOOK):
-            fault("nothing-lost", f"{before}, which found generation {number} when all was healed", early, late)
+            report("nothing-lost", f"{before}, which found generation {number} when all was healed", early, late)
         else:
-            fault("real-time", f"{before}, which returned generation {number}", early, late)
+            report("real-time", f"{before}, which returned generation {number}", early, late)

@@ -14,22 +14,22 @@ from itertools import groupby, pairwise
 from operator import attrgetter
 
 from checker.history.amberio.generations import NULL_VERSION
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import Item, Page, Served
-from checker.operations import Operation
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 
 Span = tuple[int, int]
-Spans = Callable[[Operation], Span]
+Spans = Callable[[ObjectOperation], Span]
 """The positions in the node's trace between which an operation was served."""
 Contents = set[tuple[str, int, bool, str | None]]
 """Versions as they were proposed: path, id, whether it is a delete marker, and etag."""
 
 
-def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[HistoryFault]:
+def check(served: Served, lists: Sequence[ObjectOperation], spans: Spans) -> Iterator[Anomaly]:
     """The faults of successful lists, and of all pages. The last page of each list belongs to that list alone."""
     yield from _check_pages(served)
     contents = _contents(served) if any(each.versions for each in lists) else set()
-    last_pages: defaultdict[str, list[tuple[Operation, Sequence[int]]]] = defaultdict(list)
+    last_pages: defaultdict[str, list[tuple[ObjectOperation, Sequence[int]]]] = defaultdict(list)
     for (after, before), operation in sorted(((spans(each), each) for each in lists), key=lambda each: each[0][::-1]):
         pages = {
             place: page
@@ -39,7 +39,7 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
         wrong = _out_of_order(operation) or _unexplained(operation, pages, contents)
         wrong = wrong or _left_out(operation, pages) or _reordered(operation, pages)
         if wrong:
-            yield _fault(operation, wrong)
+            yield operation.anomaly("listed", wrong)
         elif operation.paths is not None:
             own = [(place, page) for place, page in pages.items() if page.prefix == operation.path]
             last_pages[operation.node].append((operation, _last_pages(operation.paths, own)))
@@ -47,10 +47,10 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
             last_pages[operation.node].append((operation, list(pages)))
     for node, own_pages in last_pages.items():
         for operation in _without_a_last_page(own_pages):
-            yield _fault(operation, f"there are no such pages in the trace of {node} at that time")
+            yield operation.anomaly("listed", f"there are no such pages in the trace of {node} at that time")
 
 
-def check_sources(served: Served) -> Iterator[HistoryFault]:
+def check_sources(served: Served) -> Iterator[Anomaly]:
     """A page needs as many answers as a write does, and one from each set of replicas that may have taken a write.
 
     An only copy may skip corrupt rows, and traces no answer.
@@ -59,15 +59,10 @@ def check_sources(served: Served) -> Iterator[HistoryFault]:
     for (node, _), own in served.pages.items() if needed > 1 else ():
         for page in (page for _, page in own if len(page.merged_from) < needed):
             text = f"{node} has merged a page from {len(page.merged_from)} nodes, and needed {needed}"
-            yield HistoryFault(key=page.prefix, rule="merged", text=text)
+            yield Anomaly("merged", text, key=page.prefix)
 
 
-def _fault(operation: Operation, wrong: str) -> HistoryFault:
-    text = f"{operation.id} ({operation.kind}): {wrong}"
-    return HistoryFault(key=operation.path, rule="listed", text=text, operations=[operation.id])
-
-
-def _check_pages(served: Served) -> Iterator[HistoryFault]:
+def _check_pages(served: Served) -> Iterator[Anomaly]:
     pages = [(node, item) for (node, _), own in served.pages.items() for _, page in own for item in page.items]
     if not pages:
         return
@@ -81,10 +76,10 @@ def _check_pages(served: Served) -> Iterator[HistoryFault]:
     for node, (path, *head) in pages:
         if tuple(head) not in proposed[path]:
             entry = f"generation {head[0]}, etag {head[1]} and the versions {head[3]}"
-            yield HistoryFault(key=path, rule="listed", text=f"{node} lists it with {entry}, which nobody proposed")
+            yield Anomaly("listed", f"{node} lists it with {entry}, which nobody proposed", key=path)
 
 
-def _out_of_order(operation: Operation) -> str:
+def _out_of_order(operation: ObjectOperation) -> str:
     """Keys must be in byte order, across pages too, and each occurs once, except for its versions, newest first."""
     keys = [path.encode() for path, _ in operation.paths or operation.listed or ()]
     for earlier, later in pairwise(keys):
@@ -107,7 +102,7 @@ def _contents(served: Served) -> Contents:
     }
 
 
-def _unexplained(operation: Operation, pages: Mapping[int, Page], contents: Contents) -> str:
+def _unexplained(operation: ObjectOperation, pages: Mapping[int, Page], contents: Contents) -> str:
     """The first thing in a list by S3 that is on none of the pages."""
     where = f"in the trace of {operation.node} at that time"
     if operation.paths is not None:
@@ -132,7 +127,7 @@ def _unexplained(operation: Operation, pages: Mapping[int, Page], contents: Cont
     return ""
 
 
-def _left_out(operation: Operation, pages: Mapping[int, Page]) -> str:
+def _left_out(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
     """The first thing that a list by S3 lacks, whichever of the pages it was assembled from."""
     paths = {path for path, _ in operation.listed or ()}
     versions = {(each.path, each.version) for each in operation.versions or ()}
@@ -147,7 +142,7 @@ def _left_out(operation: Operation, pages: Mapping[int, Page]) -> str:
     return ""
 
 
-def _reordered(operation: Operation, pages: Mapping[int, Page]) -> str:
+def _reordered(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
     """The null version has no number to be sorted by. If a path did not change between pages, they have the order."""
     for path, own in groupby(operation.versions or (), attrgetter("path")):
         listed = [each.version for each in own]
@@ -180,7 +175,7 @@ def _last_pages(entries: Sequence[tuple[str, int]], pages: Sequence[tuple[int, P
     return last
 
 
-def _without_a_last_page(lists: Sequence[tuple[Operation, Sequence[int]]]) -> list[Operation]:
+def _without_a_last_page(lists: Sequence[tuple[ObjectOperation, Sequence[int]]]) -> list[ObjectOperation]:
     """Match lists one to one with the places where they may have ended; return the lists that are left without one.
 
     Going through the lists in the order in which they ended, most find a free place at once.

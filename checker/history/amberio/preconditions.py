@@ -1,8 +1,8 @@
 """Preconditions: each must hold on the generation before, and a refusal must be justified by what it may have found."""
 
 from checker.history.amberio.generations import NEVER_WRITTEN, Generation, Known
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.order import Order
-from checker.operations import Operation
 
 
 def check(order: Order) -> None:
@@ -44,7 +44,7 @@ def _fault(known: Known, number: int, asked: str, before: Generation) -> None:
     else:
         found = f"generation {number - 1} is " + ("a tombstone" if before.deleted else f"there with etag {before.etag}")
     others = [before.scenario] if before.scenario is not None else []
-    known.fault(
+    known.report(
         "precondition", f"{maker.id} ({maker.kind}) made generation {number} and {asked}, but {found}", maker, *others
     )
 
@@ -52,14 +52,14 @@ def _fault(known: Known, number: int, asked: str, before: Generation) -> None:
 def _check_refusals(order: Order) -> None:
     for operation in order.known.refused:
 
-        def justifies(number: int, generation: Generation, operation: Operation = operation) -> bool:
+        def justifies(number: int, generation: Generation, operation: ObjectOperation = operation) -> bool:
             is_forgotten = operation.condition == "generation_is" and order.known.forgotten.may_precede(number)
             return is_forgotten or _justifies(number, generation, operation)
 
         if not order.may_have_found(operation, justifies):
             number = order.numbers[order.window(operation)[0]]
             scenario = order.known.generations[number].scenario
-            order.known.fault(
+            order.known.report(
                 "refused-rightly",
                 f"{operation.id} ({operation.kind}, condition {operation.condition}) was refused with status "
                 f"{operation.status}, but generation {number} satisfied it all the while",
@@ -68,7 +68,7 @@ def _check_refusals(order: Order) -> None:
             )
 
 
-def _justifies(number: int, generation: Generation, operation: Operation) -> bool:
+def _justifies(number: int, generation: Generation, operation: ObjectOperation) -> bool:
     was_live = is_live(number, generation)
     if operation.status == NEVER_WRITTEN:
         return number == 0 if operation.generation == 0 else was_live is not True

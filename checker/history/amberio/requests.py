@@ -6,16 +6,16 @@ what only the node knows.
 
 from collections.abc import Iterator, Sequence
 
+from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import DECIDED, OPERATIONS, Served, TracedEvent, unserved
-from checker.operations import Operation
-from checker.run_file import ArchiveKeys
 from checker.trace.manifest import Answers
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 
 
 def check(
-    served: Served, operations: Sequence[Operation], answers: Answers, archive: ArchiveKeys | None
-) -> Iterator[HistoryFault]:
+    served: Served, operations: Sequence[ObjectOperation], answers: Answers, archive: ArchiveKeys | None
+) -> Iterator[Anomaly]:
     """The requests that no client sent, and the writes that had another effect than their clients were told."""
     sent = {each.request: each for each in operations if each.request}
     for request, events in served.requests.items():
@@ -23,7 +23,7 @@ def check(
         nodes = (operation.node, *operation.tried) if operation else ()
         if strange := next((node for node, _ in events if node not in nodes), None):
             text = f"{strange} has served the request {request}, which no client sent there"
-            yield HistoryFault(key=events[0][1].path, rule="served", text=text)
+            yield Anomaly("served", text, key=events[0][1].path)
         elif operation and operation.is_write:
             own = [event for _, event in events if event.path == operation.path]
             yield from _check_effects(served, operation, own, answers)
@@ -32,8 +32,8 @@ def check(
 
 
 def _check_effects(
-    served: Served, write: Operation, events: Sequence[TracedEvent], answers: Answers
-) -> Iterator[HistoryFault]:
+    served: Served, write: ObjectOperation, events: Sequence[TracedEvent], answers: Answers
+) -> Iterator[Anomaly]:
     applied = [each for each in events if each.outcome == "applied" and _is_asked(served, write, each)]
     made = sorted({each.generation for each in applied if each.event == answers.acknowledgement})
     if len(made) > 1:
@@ -46,7 +46,7 @@ def _check_effects(
         yield unserved(write, f"it failed with status {write.status}, but a replica has stored it")
 
 
-def _is_asked(served: Served, write: Operation, event: TracedEvent) -> bool:
+def _is_asked(served: Served, write: ObjectOperation, event: TracedEvent) -> bool:
     """Not if the node first imports the object, or writes it again by itself: those have conditions of their own."""
     proposal = served.proposals.get((event.path, event.known_by), event)
     asked = write.condition, write.condition_generation or 0
@@ -54,7 +54,7 @@ def _is_asked(served: Served, write: Operation, event: TracedEvent) -> bool:
     return proposal.operation == OPERATIONS.get(write.kind, write.kind) and has_condition
 
 
-def _check_archived(write: Operation, confirmed: Sequence[TracedEvent]) -> Iterator[HistoryFault]:
+def _check_archived(write: ObjectOperation, confirmed: Sequence[TracedEvent]) -> Iterator[Anomaly]:
     """Not for uploads: a completion that is sent again ships without this event."""
     is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
     if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):

@@ -7,13 +7,13 @@ again, unchanged, to have its body on the disks. That makes a generation, as cha
 from collections import defaultdict
 from collections.abc import Iterable
 
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import Served, TracedEvent
-from checker.operations import Operation
 
 CLIENT = "node"
 
 
-def rewrites(served: Served, operations: Iterable[Operation]) -> list[Operation]:
+def rewrites(served: Served, operations: Iterable[ObjectOperation]) -> list[ObjectOperation]:
     """The applied proposals that no client asked for and that changed no byte, as tags of unknown outcome."""
     if not any(operation.versioned for operation in operations):
         return []
@@ -23,7 +23,7 @@ def rewrites(served: Served, operations: Iterable[Operation]) -> list[Operation]
             proposed[path, proposal.generation].append(proposal)
     sent = {(operation.path, operation.sent_id) for operation in operations if operation.is_write}
     return [
-        Operation(
+        ObjectOperation(
             client=CLIENT,
             op=number,
             kind="tag",

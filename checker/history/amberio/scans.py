@@ -26,7 +26,7 @@ from checker.errors import CannotCheck
 from checker.history.amberio.traced import lines_of
 from checker.trace.manifest import Scans
 from checker.trace.slots import HASHES, HashName, slot_of
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 
 Stamp = tuple[int, str]
 """What a replica accepts has one, which no other value of the path has: here a number and a node."""
@@ -122,7 +122,7 @@ def _decoder(stamp_field: str) -> Callable[[bytes], _Line]:
     return msgspec.json.Decoder(cast(type[_Line], line)).decode
 
 
-def check(run: Path, scans: Scans, page: str | None = None, internal: str | None = None) -> Iterator[HistoryFault]:
+def check(run: Path, scans: Scans, page: str | None = None, internal: str | None = None) -> Iterator[Anomaly]:
     """The answers that do not have what the replica had accepted, and pages without what the answers had.
 
     `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
@@ -155,13 +155,13 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
                 wrong = "before it had caught up with what it lost" if is_early else _difference(response, shown)
                 if wrong and not _is_cut_off(response, text, decode):
                     subject = f"{node} answered a list with {response.count} paths ({file.stem}.{response.seq})"
-                    yield HistoryFault(key=response.prefix, rule="scanned", text=f"{subject}, {wrong}")
+                    yield Anomaly("scanned", f"{subject}, {wrong}", key=response.prefix)
     for node, line in pages:
         responses = [merged[cause] for cause in line.cause if cause in merged]
         missing = _left_out(line, responses, internal, node, deleted)
         if missing is not None:
             wrong = f"{node} left {missing} out of a page, though all answers that it was merged from had it alike"
-            yield HistoryFault(key=missing, rule="merged", text=wrong)
+            yield Anomaly("merged", wrong, key=missing)
 
 
 def _left_out(

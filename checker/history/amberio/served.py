@@ -28,10 +28,10 @@ from typing import Final
 
 from checker.history.amberio import contents, pages
 from checker.history.amberio.generations import NULL_VERSION, PRECONDITION_FAILED
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import DECIDED, OPERATIONS, Acknowledged, Served, TracedEvent, unserved
-from checker.operations import Operation
 from checker.trace.manifest import Answers
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 
 _NEVER: Final = 1 << 62
 Span = tuple[int, int]
@@ -40,78 +40,78 @@ Span = tuple[int, int]
 LISTS: Final = ("list", "list_versions")
 
 
-def check(served: Served, operations: Sequence[Operation], answers: Answers) -> list[HistoryFault]:
+def check(served: Served, operations: Sequence[ObjectOperation], answers: Answers) -> list[Anomaly]:
     """The answers that no event in the run's traces accounts for. Operations that name no node are not judged."""
-    judged = [operation for operation in operations if operation.node]
-    if not judged:
+    checked = [operation for operation in operations if operation.node]
+    if not checked:
         return []
-    faults: list[HistoryFault] = []
-    pinned: defaultdict[str, list[tuple[Operation, Span]]] = defaultdict(list)
-    writes = [operation for operation in judged if operation.is_write]
+    anomalies: list[Anomaly] = []
+    pinned: defaultdict[str, list[tuple[ObjectOperation, Span]]] = defaultdict(list)
+    writes = [operation for operation in checked if operation.is_write]
     decided = [write for write in writes if write.outcome == "ok" or _is_decided(write)]
     for write in decided:
         if found := served.answered(write):
-            faults += _check_write(served, write, found)
+            anomalies += _check_write(served, write, found)
             pinned[write.node].append((write, (found[0].place, found[-1].place)))
-    faults += _check_failed(served, writes)
-    faults += _check_given_up(served, writes)
+    anomalies += _check_failed(served, writes)
+    anomalies += _check_given_up(served, writes)
     all_writes = [operation for operation in operations if operation.is_write]
-    faults += _check_unasked(served, all_writes, answers)
-    faults += _check_once(served, all_writes)
-    faults += _check_retries(served, all_writes, answers.remembered_writes)
-    windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in judged})}
+    anomalies += _check_unasked(served, all_writes, answers)
+    anomalies += _check_once(served, all_writes)
+    anomalies += _check_retries(served, all_writes, answers.remembered_writes)
+    windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in checked})}
     for node, own_writes in pinned.items():
-        faults += _check_times(windows[node], own_writes)
+        anomalies += _check_times(windows[node], own_writes)
     for write in decided:
-        faults += _check_acknowledged(served, write, windows[write.node])
+        anomalies += _check_acknowledged(served, write, windows[write.node])
     for write in filter(_is_refusal_without_id, writes):
-        faults += _check_refusal(served, write, windows[write.node])
-    reads: defaultdict[tuple[str, str, str], list[Operation]] = defaultdict(list)
-    for operation in judged:
+        anomalies += _check_refusal(served, write, windows[write.node])
+    reads: defaultdict[tuple[str, str, str], list[ObjectOperation]] = defaultdict(list)
+    for operation in checked:
         if operation.kind == "get" and operation.outcome == "ok":
             reads[operation.node, operation.path, operation.request].append(operation)
     for key, own in reads.items():
-        faults += _check_reads(served.reads.get(key, []), own, windows[key[0]])
-    faults += (unserved(read, text) for read, text in contents.check(served, judged))
+        anomalies += _check_reads(served.reads.get(key, []), own, windows[key[0]])
+    anomalies += (unserved(read, text) for read, text in contents.check(served, checked))
     if answers.list is not None:
-        lists = [each for each in judged if each.kind in LISTS and each.outcome == "ok"]
-        faults += pages.check(served, lists, lambda each: windows[each.node].of(each))
-    return faults
+        lists = [each for each in checked if each.kind in LISTS and each.outcome == "ok"]
+        anomalies += pages.check(served, lists, lambda each: windows[each.node].of(each))
+    return anomalies
 
 
-def is_looked_for(operation: Operation) -> bool:
+def is_looked_for(operation: ObjectOperation) -> bool:
     """Must this answer have an event? A node may fail a request before it takes any step."""
     return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
 
 
-def _is_decided(write: Operation) -> bool:
+def _is_decided(write: ObjectOperation) -> bool:
     return write.is_write and write.outcome == "failed" and write.status in DECIDED and write.is_id_traced
 
 
-def _is_refusal_without_id(write: Operation) -> bool:
+def _is_refusal_without_id(write: ObjectOperation) -> bool:
     return write.is_write and write.outcome == "failed" and write.status in DECIDED and not write.is_id_traced
 
 
-def _needs_refusal(write: Operation) -> bool:
+def _needs_refusal(write: ObjectOperation) -> bool:
     """An upload may fail before the request that completes it: it may be gone, or the source of a part has changed."""
     may_fail_early = write.parts and (write.source or write.status != PRECONDITION_FAILED)
     return _is_refusal_without_id(write) and not may_fail_early
 
 
-def _check_write(served: Served, write: Operation, found: Sequence[Acknowledged]) -> Iterator[HistoryFault]:
+def _check_write(served: Served, write: ObjectOperation, found: Sequence[Acknowledged]) -> Iterator[Anomaly]:
     """A decided write must match one of the attempts that its node acknowledged."""
     differences = [_differences(served, write, each) for each in found]
     if all(differences):
         yield from (unserved(write, text) for text in differences[-1])
 
 
-def _check_acknowledged(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+def _check_acknowledged(served: Served, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
     if not served.answered(write) and not _was_complete(served, write, windows):
         what = "it succeeded" if write.outcome == "ok" else f"it failed with status {write.status}"
         yield unserved(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
 
 
-def _was_complete(served: Served, write: Operation, windows: "_Windows") -> bool:
+def _was_complete(served: Served, write: ObjectOperation, windows: "_Windows") -> bool:
     """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
     generation, (after, before) = write.generation or 0, windows.of(write)
     reads = served.reads.get((write.node, write.path, write.request), ())
@@ -119,7 +119,7 @@ def _was_complete(served: Served, write: Operation, windows: "_Windows") -> bool
     return write.parts > 0 and is_read and bool(_makers(served, write))
 
 
-def _makers(served: Served, write: Operation) -> list[TracedEvent]:
+def _makers(served: Served, write: ObjectOperation) -> list[TracedEvent]:
     """The proposals, by any node, to make what this write was answered with."""
     return [
         proposal
@@ -128,7 +128,7 @@ def _makers(served: Served, write: Operation) -> list[TracedEvent]:
     ]
 
 
-def _differences(served: Served, write: Operation, found: Acknowledged) -> list[str]:
+def _differences(served: Served, write: ObjectOperation, found: Acknowledged) -> list[str]:
     """The differences between the proposal and the client's request or answer."""
     proposal = found.proposal
     if write.outcome == "ok" and found.outcome == "refused":
@@ -163,7 +163,7 @@ def _differences(served: Served, write: Operation, found: Acknowledged) -> list[
     ]
 
 
-def _was_applied(served: Served, write: Operation, replay: Acknowledged) -> bool:
+def _was_applied(served: Served, write: ObjectOperation, replay: Acknowledged) -> bool:
     """Is the answer to a retry what an earlier proposal under the same write id made?"""
     return any(
         first.write_id == replay.proposal.write_id and first.generation <= replay.generation
@@ -171,9 +171,9 @@ def _was_applied(served: Served, write: Operation, replay: Acknowledged) -> bool
     )
 
 
-def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+def _check_once(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
-    by_id: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
+    by_id: defaultdict[tuple[str, str], list[ObjectOperation]] = defaultdict(list)
     for write in writes:
         by_id[write.path, write.sent_id].append(write)
     made: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
@@ -187,7 +187,7 @@ def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[History
             yield unserved(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
 
 
-def _check_retries(served: Served, writes: Sequence[Operation], remembered_writes: int) -> Iterator[HistoryFault]:
+def _check_retries(served: Served, writes: Sequence[ObjectOperation], remembered_writes: int) -> Iterator[Anomaly]:
     """The same put under the same id is not applied again while its path must remember it, even if it is sent anew."""
     made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
     for (_, path, write_id), acknowledged in served.writes.items():
@@ -202,7 +202,7 @@ def _check_retries(served: Served, writes: Sequence[Operation], remembered_write
                 yield unserved(resent[path, write_id], f"it was applied again, as the generations {first} and {second}")
 
 
-def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+def _check_refusal(served: Served, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
     """Without a write id to find it by, the node must have acknowledged a refusal, or have decided by a read.
 
     A read does not count if the node went on to propose the refusal: then it has to wait for the acknowledgement.
@@ -221,7 +221,7 @@ def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Ite
         yield unserved(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
 
 
-def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) -> Iterator[HistoryFault]:
+def _check_times(windows: "_Windows", writes: Sequence[tuple[ObjectOperation, Span]]) -> Iterator[Anomaly]:
     """A write must be acknowledged while its client waits, as far as the node's other answers show.
 
     If one is acknowledged too late, another one is too early, so one side of the window is enough.
@@ -232,7 +232,7 @@ def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) 
             yield unserved(write, f"{write.node} answered, but its trace acknowledges the write at another time")
 
 
-def _check_unasked(served: Served, writes: Sequence[Operation], answers: Answers) -> Iterator[HistoryFault]:
+def _check_unasked(served: Served, writes: Sequence[ObjectOperation], answers: Answers) -> Iterator[Anomaly]:
     """If the traces have the clients' write ids, each write that took effect must be as a client sent it.
 
     That includes attempts that no node acknowledged, as a later one completed them.
@@ -250,15 +250,15 @@ def _check_unasked(served: Served, writes: Sequence[Operation], answers: Answers
             text = (
                 f"the traces have a {proposal.operation} under the write id {proposal.write_id}, which no client sent"
             )
-            yield HistoryFault(key=path, rule="served", text=text)
+            yield Anomaly("served", text, key=path)
         sent_bytes = sizes.get((path, proposal.write_id or ""), {None})
         is_known = proposal.operation == "put" and None not in sent_bytes
         if is_known and proposal.size_bytes not in {None, *sent_bytes}:
             text = f"the traces have {proposal.write_id} with {proposal.size_bytes} bytes, which no client sent"
-            yield HistoryFault(key=path, rule="served", text=text)
+            yield Anomaly("served", text, key=path)
 
 
-def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+def _check_failed(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A failed write must have no effect, unless it was sent again and may have succeeded then."""
     may_have_effect = {write.sent_id for write in writes if write.outcome != "failed"}
     for write in writes:
@@ -271,7 +271,7 @@ def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[Histo
                     yield unserved(write, text)
 
 
-def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+def _check_given_up(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
     excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
     for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
@@ -282,7 +282,7 @@ def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[His
 class _Windows:
     """The interval of a node's events in which an operation must have been served."""
 
-    def __init__(self, pinned: Sequence[tuple[Operation, Span]]) -> None:
+    def __init__(self, pinned: Sequence[tuple[ObjectOperation, Span]]) -> None:
         """`pinned` are operations, each with the first and the last place that its own event may have."""
         returned = sorted((write.return_us or _NEVER, first) for write, (first, _) in pinned)
         invoked = sorted((write.invoke_us, last) for write, (_, last) in pinned)
@@ -295,7 +295,7 @@ class _Windows:
             self._first.append(min(self._first[-1], place))
         self._first.reverse()
 
-    def of(self, operation: Operation) -> Span:
+    def of(self, operation: ObjectOperation) -> Span:
         """The places between which the operation's event must be."""
         assert operation.return_us is not None
         before = bisect_left(self._returned_us, operation.invoke_us)
@@ -304,8 +304,8 @@ class _Windows:
 
 
 def _check_reads(
-    events: Sequence[tuple[int, int]], reads: Sequence[Operation], windows: _Windows
-) -> Iterator[HistoryFault]:
+    events: Sequence[tuple[int, int]], reads: Sequence[ObjectOperation], windows: _Windows
+) -> Iterator[Anomaly]:
     """Match the reads of a path at a node with events, one to one; a fault for each read that is left without one.
 
     An answer without a generation fits any event that the others leave. So does generation 0: after a tombstone was
@@ -314,7 +314,7 @@ def _check_reads(
     places: defaultdict[int, list[int]] = defaultdict(list)
     for place, generation in sorted(events):
         places[generation].append(place)
-    by_generation: defaultdict[int, list[Operation]] = defaultdict(list)
+    by_generation: defaultdict[int, list[ObjectOperation]] = defaultdict(list)
     for read in reads:
         by_generation[read.generation or 0].append(read)
     without = by_generation.pop(0, [])
@@ -327,7 +327,7 @@ def _check_reads(
             yield unserved(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
 
 
-def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Windows) -> list[Operation]:
+def _unmatched(places: Sequence[int], reads: Sequence[ObjectOperation], windows: _Windows) -> list[ObjectOperation]:
     """Match reads with events, one to one: each event goes to the read whose window ends first, which is optimal."""
     waiting = sorted(((*windows.of(read), number) for number, read in enumerate(reads)), reverse=True)
     open_now: list[tuple[int, int]] = []

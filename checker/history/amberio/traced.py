@@ -15,9 +15,9 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 from checker.trace.manifest import Answers
-from checker.verdict import HistoryFault
+from checker.verdict import Anomaly
 
 OPERATIONS: Final = {"copy": "put", "tag": "amend"}
 """The names of clients' operations in proposals, where they differ."""
@@ -183,7 +183,7 @@ class Served:
         events = _events(self._run, self._answers, self._answers.acceptances)
         return {(event.path, event.write_id): node for node, _, event in events if event.outcome in ("", "applied")}
 
-    def answered(self, write: Operation) -> Sequence[Acknowledged]:
+    def answered(self, write: ObjectOperation) -> Sequence[Acknowledged]:
         """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
         if write.is_id_traced:
             found = self.writes.get((write.node, write.path, write.sent_id), ())
@@ -192,10 +192,9 @@ class Served:
         return [each for each in found if each.request == write.request]
 
 
-def unserved(operation: Operation, text: str) -> HistoryFault:
-    """The fault of an operation that the traces contradict."""
-    text = f"{operation.id} ({operation.kind}): {text}"
-    return HistoryFault(key=operation.path, rule="served", text=text, operations=[operation.id])
+def unserved(operation: ObjectOperation, text: str) -> Anomaly:
+    """The anomaly of an operation that the traces contradict."""
+    return operation.anomaly("served", text)
 
 
 def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:

@@ -7,10 +7,10 @@ version has no such name: writes replace it, and it may come back, so only the t
 from bisect import bisect_right
 
 from checker.history.amberio.generations import NULL_VERSION, Sighting, returned_us
+from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.order import Order
-from checker.operations import Operation
 
-At = dict[int, tuple[int, Operation]]
+At = dict[int, tuple[int, ObjectOperation]]
 """For each version a generation, and the operation whose answer showed it."""
 
 
@@ -34,7 +34,7 @@ def _check_sightings(order: Order) -> tuple[At, At]:
     for sighting in known.sightings:
         if sighting.is_there:
             if sighting.version > sighting.last:
-                known.fault(
+                known.report(
                     "version-made",
                     f"{sighting.operation.id} saw version {sighting.version} at generation {sighting.last}, "
                     "before it can have been made",
@@ -51,7 +51,7 @@ def _check_kept(order: Order, sighting: Sighting) -> None:
     """A version that no longer exists must have been deleted by its id, by a delete that had begun by then."""
     if not _may_be_gone(order, sighting.version, sighting.last, sighting.operation):
         made = order.known.made_versions[sighting.version]
-        order.known.fault(
+        order.known.report(
             "version-kept",
             f"{sighting.operation.id} ({sighting.operation.kind}) did not find version {sighting.version}, of which "
             f"{made.id} had returned, and nobody can have deleted it by then",
@@ -60,7 +60,7 @@ def _check_kept(order: Order, sighting: Sighting) -> None:
         )
 
 
-def _may_be_gone(order: Order, version: int, generation: int, reader: Operation) -> bool:
+def _may_be_gone(order: Order, version: int, generation: int, reader: ObjectOperation) -> bool:
     """Can a delete have removed this version by the time the reader found this generation?"""
     for delete in order.known.version_deletes.get(version, ()):
         if delete.generation is None and delete.invoke_us <= returned_us(reader):
@@ -74,7 +74,7 @@ def _check_gone(order: Order, alive: At, gone: At) -> None:
     for version in sorted(alive.keys() & gone.keys()):
         (there, shown_to), (left, gone_for) = alive[version], gone[version]
         if there >= left:
-            order.known.fault(
+            order.known.report(
                 "version-gone",
                 f"{shown_to.id} was told that version {version} is there at generation {there}, but {gone_for.id} "
                 f"({gone_for.kind}) that it is gone at generation {left}",
@@ -95,7 +95,7 @@ def _check_current(order: Order, alive: At) -> None:
             if alive[version][0] < number and _may_be_gone(order, version, number, reader):
                 continue
             witness = alive[version][1]
-            known.fault(
+            known.report(
                 "newest-is-current",
                 f"{reader.id} was told at generation {number} that version {current or 'none'} is the current one, "
                 f"but version {version}, which {witness.id} saw, must have been there",
@@ -105,11 +105,11 @@ def _check_current(order: Order, alive: At) -> None:
             break
 
 
-def _keep_least(at: At, version: int, generation: int, operation: Operation) -> None:
+def _keep_least(at: At, version: int, generation: int, operation: ObjectOperation) -> None:
     if version not in at or generation < at[version][0]:
         at[version] = (generation, operation)
 
 
-def _keep_most(at: At, version: int, generation: int, operation: Operation) -> None:
+def _keep_most(at: At, version: int, generation: int, operation: ObjectOperation) -> None:
     if version not in at or generation > at[version][0]:
         at[version] = (generation, operation)

@@ -13,9 +13,9 @@ from typing import Any, ClassVar, Literal
 
 from checker.errors import CannotCheck
 from checker.history.cycles import Edge, Isolation, cycle_name, forbidden_cycles
-from checker.history.history import Operation, brief
 from checker.history.model import Model, Signature, Value
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 _Steps = list[tuple[Literal["append", "read"], Value, Value | list[Value] | None]]
 
@@ -99,9 +99,9 @@ class _Analysis:
 
     def _record_append(self, known: _List, number: int, value: Value) -> None:
         earlier = known.writers.get(value)
-        if earlier is None or self._transactions[earlier].outcome == "refused":
+        if earlier is None or self._transactions[earlier].outcome == "failed":
             known.writers[value] = number
-        elif self._transactions[number].outcome != "refused":
+        elif self._transactions[number].outcome != "failed":
             raise CannotCheck(
                 f"{self._name(earlier)} and {self._name(number)} append {brief(value)}; use unique values"
             )
@@ -130,7 +130,7 @@ class _Analysis:
         writer = self._lists[key].writers.get(value)
         if writer is None:
             return self._anomaly("garbage-read", f"{key} has {brief(value)}, which no transaction appended.", reader)
-        if self._transactions[writer].outcome == "refused":
+        if self._transactions[writer].outcome == "failed":
             text = f"{self._name(reader)} read {brief(value)} in {key} from {self._name(writer)}, which aborted."
             return self._anomaly("G1a", text, writer, reader)
         return None

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from typing import ClassVar, TypedDict
 
 from checker.errors import CannotCheck
-from checker.history.history import Operation, brief
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import successful
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 _Transfer = TypedDict("_Transfer", {"from": Value, "to": Value, "amount": int})
 
@@ -27,7 +27,7 @@ class Bank(Model):
         return operation.function == "read" and bool(operation.result)
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        openings = [each for each in operations if each.function == "open" and each.outcome != "refused"]
+        openings = [each for each in operations if each.function == "open" and each.outcome != "failed"]
         if not openings or any(each.argument != openings[0].argument for each in openings):
             raise CannotCheck(f"the bank is opened {len(openings)} times; record one `open` with the first balances")
         opening = min(openings, key=lambda each: each.latest_us)

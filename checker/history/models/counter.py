@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import ClassVar
 
-from checker.history.history import Operation
 from checker.history.model import Model, Signature
 from checker.history.models.rules import inversions, successful
-from checker.history.verdict import Anomaly
+from checker.operations import Operation
+from checker.verdict import Anomaly
 
 
 class Counter(Model):
@@ -22,7 +22,7 @@ class Counter(Model):
         return operation.function == "read" and bool(operation.result)
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        additions = [each for each in operations if each.function == "add" and each.outcome != "refused"]
+        additions = [each for each in operations if each.function == "add" and each.outcome != "failed"]
         reads = successful(operations, "read")
         yield from _beyond_bound(additions, reads, 1)
         yield from _beyond_bound(additions, reads, -1)

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import ClassVar
 
-from checker.history.history import Operation
 from checker.history.model import Model, Signature
 from checker.history.models.rules import inversions, successful
-from checker.history.verdict import Anomaly
+from checker.operations import Operation
+from checker.verdict import Anomaly
 
 
 class Lease(Model):
@@ -53,7 +53,7 @@ class Lock(Lease):
         first_releases = {
             each.argument: each
             for each in reversed(operations)
-            if each.function == "release" and each.outcome != "refused"
+            if each.function == "release" and each.outcome != "failed"
         }
         for holder, successor in pairwise(_grants(operations)):
             release = first_releases.get(holder.result)

@@ -11,10 +11,10 @@ from itertools import repeat
 from typing import ClassVar
 
 from checker.errors import CannotCheck
-from checker.history.history import Operation, brief
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import Highest, bad_origin, inversions, successful, unique_writes
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 
 class AtLeastOnceQueue(Model):

@@ -12,13 +12,13 @@ from typing import Any, ClassVar, Final
 
 from msgspec.structs import replace
 
-from checker.history.history import Operation, brief
 from checker.history.model import Signature, Value
 from checker.history.models.rules import Ranked, bad_origin, inversions
 from checker.history.register import Access, contradiction
 from checker.history.search import ILLEGAL, Configuration, Machine, Search
 from checker.history.sequential import SequentialModel
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 _UNSEEN: Final = object()  # stands for every value that no operation mentions again
 
@@ -70,7 +70,7 @@ class CasRegister(Register):
         return super().is_evidence(operation)
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        writes = [each for each in operations if each.outcome != "refused" and not self.is_read_only(each)]
+        writes = [each for each in operations if each.outcome != "failed" and not self.is_read_only(each)]
         writers = {_value(each): each for each in writes}
         if len(writers) == len(writes):
             chains = _Chains(operations, writers)
@@ -219,7 +219,7 @@ def _origin(value: Hashable, reader: Operation, operations: Sequence[Operation])
     if value is None:
         return None
     attempts = [each for each in operations if each.function != "read" and _value(each) == value]
-    write = min(attempts, key=lambda each: each.outcome == "refused" or _is_failed_cas(each), default=None)
+    write = min(attempts, key=lambda each: each.outcome == "failed" or _is_failed_cas(each), default=None)
     if write and _is_failed_cas(write):
         return Anomaly("aborted-read", f"#{reader.id} saw the value of #{write.id}, which failed.", (write, reader))
     return bad_origin(value, reader, write)

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 
 from checker.errors import CannotCheck
-from checker.history.history import Operation, brief
 from checker.history.model import Value
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 Ranked = tuple[float, Operation]
 
@@ -23,9 +23,9 @@ def unique_writes(operations: Iterable[Operation], function: str) -> dict[Value,
     for each in operations:
         if each.function == function:
             earlier = writes.get(each.argument)
-            if earlier is None or earlier.outcome == "refused":
+            if earlier is None or earlier.outcome == "failed":
                 writes[each.argument] = each
-            elif each.outcome != "refused":
+            elif each.outcome != "failed":
                 raise CannotCheck(f"{earlier} and {each} have the same value; give each {function} a value of its own")
     return writes
 
@@ -34,7 +34,7 @@ def bad_origin(value: object, reader: Operation, write: Operation | None) -> Ano
     """The anomaly, if `reader` cannot have seen `value` from `write`, the only operation that tried to write it."""
     if write is None:
         return Anomaly("garbage-read", f"#{reader.id} saw {brief(value)}, which no operation wrote.", (reader,))
-    if write.outcome == "refused":
+    if write.outcome == "failed":
         return Anomaly("aborted-read", f"#{reader.id} saw {brief(value)}, but #{write.id} failed.", (write, reader))
     if reader.latest_us < write.invoke_us:
         return Anomaly("future-read", f"#{reader.id} saw {brief(value)} before #{write.id} began.", (reader, write))

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import ClassVar
 
-from checker.history.history import Operation, brief
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import bad_origin, successful, unique_writes
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 
 class GrowOnlySet(Model):
@@ -58,7 +58,9 @@ def _missing(
         newest = max(filter(began_us.__contains__, read.result), key=began_us.__getitem__, default=None)
         later = read if newest is None or began_us[newest] <= read.invoke_us else additions[newest]
         count = bisect_left(due_us, later.invoke_us)
-        for value in sorted(set(due[:count]).difference(read.result, reported), key=lambda value: additions[value].id):
+        for value in sorted(
+            set(due[:count]).difference(read.result, reported), key=lambda value: additions[value].invoke_us
+        ):
             reported.add(value)
             text = f"{brief(value)} was in the set when #{proofs[value].id} returned, but #{read.id} lacks it"
             text += "." if later is read else f", and has {brief(newest)}, which was added later."

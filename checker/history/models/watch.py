@@ -5,10 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import ClassVar
 
-from checker.history.history import Operation, brief
 from checker.history.model import Model, Signature, Value
 from checker.history.models.rules import Highest, bad_origin, successful, unique_writes
-from checker.history.verdict import Anomaly
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly
 
 _Event = tuple[int, Value]
 

@@ -1,7 +1,7 @@
-"""Judges a recorded history of S3 requests, promise by promise. It mirrors spec/s3/S3.tla.
+"""Checks a recorded history of S3 requests, promise by promise. It mirrors spec/s3/S3.tla.
 
 See docs/verify/s3-conformance.md.
 
-calls.py has the format, and judge.py runs the checks. replay.py asks TLC for a second opinion. No check may accuse a
-store unless every possible outcome of the unanswered requests breaks the promise.
+calls.py has the format, and model.py runs the checks. replay.py asks TLC for a second opinion. No check may refuse a
+history unless every possible outcome of the unanswered requests breaks the promise.
 """

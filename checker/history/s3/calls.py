@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
-from checker.history.history import Operation, Outcome
+from checker.operations import Operation, Outcome
 
 Action = Literal[
     "PutObject",
@@ -139,9 +139,9 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Call(msgspec.Struct, frozen=True, eq=False):
-    """A request and its reply. `url` is that of the bucket. All clients share one clock."""
+    """The typed view of an operation: a request and its reply. `url` is that of the bucket."""
 
-    id: int
+    id: int | str
     client: str
     url: str
     request: Request
@@ -176,7 +176,7 @@ class Call(msgspec.Struct, frozen=True, eq=False):
     def outcome(self) -> Outcome:
         """Only errors that the request provokes count as refusals. Any other may have come after the effect."""
         if self.request.delivery == "cut":
-            return "refused"
+            return "failed"
         if self.is_ok:
             return "ok"
         is_refused = (
@@ -187,7 +187,7 @@ class Call(msgspec.Struct, frozen=True, eq=False):
             or self.reply.code in (NOT_SENT, "NoSuchUpload")
             or (self.request.delivery == "damaged" and self.reply.status == 400)
         )
-        return "refused" if is_refused else "unknown"
+        return "failed" if is_refused else "unknown"
 
     @property
     def latest_us(self) -> float:
@@ -198,6 +198,36 @@ class Call(msgspec.Struct, frozen=True, eq=False):
     def folder(self) -> str:
         """The first two segments of its key. No request touches two folders, so each has a history of its own."""
         return "/".join((self.request.keys or (self.request.key,))[0].split("/")[:-1][:2])
+
+    @staticmethod
+    def of(operation: Operation) -> "Call":
+        """The inverse of `as_operation`. Raises CannotCheck."""
+        request = operation.decode(Request, operation.argument, {"action": operation.function, "key": operation.key})
+        has_reply = operation.result is not None and operation.return_us is not None
+        reply = operation.decode(Reply, operation.result) if has_reply else Reply(NO_REPLY)
+        return_us = operation.return_us or operation.invoke_us
+        return Call(operation.id, operation.client, operation.node, request, reply, operation.invoke_us, return_us)
+
+    def as_operation(self) -> Operation:
+        """The line of the history."""
+        argument = msgspec.to_builtins(self.request)
+        is_expected = self.is_ok or self.is_missing or self.is_condition_false or self.is_conflict
+        return Operation(
+            id=self.id,
+            client=self.client,
+            function=argument.pop("action"),
+            key=argument.pop("key", ""),
+            argument=argument or None,
+            result=msgspec.to_builtins(self.reply),
+            outcome=self.outcome,
+            invoke_us=self.invoke_us,
+            return_us=self.return_us,
+            node=self.url,
+            error="" if is_expected else f"{self.reply.status or ''} {self.reply.code}".strip(),
+        )
+
+    def __str__(self) -> str:
+        return f"{_describe_request(self)} -> {_describe_reply(self)}"
 
     def precedes(self, other: "Call") -> bool:
         """Was it certainly over before the other was sent?"""
@@ -216,29 +246,42 @@ def grouped(calls: Iterable[Call], by: Callable[[Call], str]) -> dict[str, list[
     return dict(groups)
 
 
-def as_operation(call: Call) -> Operation:
-    """The call in the history format of all models."""
-    argument = msgspec.to_builtins(call.request)
-    return Operation(
-        id=call.id,
-        client=call.client,
-        function=argument.pop("action"),
-        key=argument.pop("key", ""),
-        argument=argument or None,
-        result=msgspec.to_builtins(call.reply),
-        outcome=call.outcome,
-        invoke_us=call.invoke_us,
-        return_us=call.return_us,
-        node=call.url,
-        error="" if call.is_ok else f"{call.reply.status or ''} {call.reply.code}".strip(),
+def _describe_request(call: Call) -> str:
+    """For example: PutObject a, body000017, If-None-Match: *."""
+    request = call.request
+    details = (
+        f"{request.action} {_short(call, request.key)}".strip(),
+        "+".join(piece.label for piece in request.body),
+        request.if_match and f"If-Match: {request.if_match}",
+        request.if_none_match and "If-None-Match: *",
+        request.range and f"bytes {request.range}",
+        request.version and f"version {request.version}",
+        request.after and f"after {_short(call, request.after)}",
+        request.delivery != "normal" and request.delivery,
     )
+    return ", ".join(detail for detail in details if detail)
 
 
-def as_call(operation: Operation) -> Call:
-    """The inverse of `as_operation`. Raises msgspec.ValidationError."""
-    argument = msgspec.convert(operation.argument or {}, dict[str, object])
-    request = msgspec.convert({**argument, "action": operation.function, "key": operation.key}, Request)
-    has_reply = operation.result is not None and operation.return_us is not None
-    reply = msgspec.convert(operation.result, Reply) if has_reply else Reply(NO_REPLY)
-    return_us = operation.return_us or operation.invoke_us
-    return Call(operation.id, operation.client, operation.node, request, reply, operation.invoke_us, return_us)
+def _describe_reply(call: Call) -> str:
+    """For example: 200, ETag 9b2c…, 100 bytes of body000017."""
+    reply = call.reply
+    names = [
+        _short(call, each.key) if call.request.action in LISTS else each.id + " (latest)" * each.is_latest
+        for each in reply.entries
+    ]
+    names += [_short(call, prefix) for prefix in reply.prefixes]
+    details = (
+        f"{reply.status or 'no reply:'} {reply.code}".strip(),
+        reply.etag and f"ETag {reply.etag}",
+        reply.version and f"version {reply.version}",
+        reply.upload and f"upload {reply.upload}",
+        reply.content_range,
+        reply.digest and f"{reply.size_bytes:,} bytes of {' and '.join(reply.labels) or 'no known body'}",
+        call.is_ok and call.request.action.startswith("List") and str(names),
+        reply.is_truncated and "truncated",
+    )
+    return ", ".join(detail for detail in details if detail)
+
+
+def _short(call: Call, key: str) -> str:
+    return key.removeprefix(f"{call.folder}/")

@@ -66,7 +66,7 @@ def _explain_body(key: KeyHistory, read: Call) -> tuple[str, str, list[Call]]:
     for call in senders:
         if call.request.delivery == "cut":
             return "broken-connections", "the read returns a body that was never sent to its end", [call]
-        is_write = call.request.action in PUTS or (call.request.delivery == "damaged" and call.outcome == "refused")
+        is_write = call.request.action in PUTS or (call.request.delivery == "damaged" and call.outcome == "failed")
         if is_write and body_digest(call.request.body) == read.reply.digest:
             return "refused-without-effect", "the read returns the body of a refused write", [call]
     senders = senders or [call for call in earlier if call.overlaps(read)] or earlier[-1:]

@@ -1,11 +1,9 @@
 """What the checks have found: how often each promise held, and the fewest calls that break it."""
 
 from collections import Counter
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from checker.history.s3.calls import Call
-
-PromiseVerdict = Literal["held", "broken", "not offered", "not observable"]
 
 
 class Violation(NamedTuple):
@@ -38,16 +36,6 @@ class Findings:
         """Record a violation. The first one with the fewest calls is kept; keys in its reason lose their folder."""
         self.broken[promise] += 1
         self.broken_folders.add(calls[0].folder)
-        ordered = tuple(sorted(set(calls), key=lambda call: (call.invoke_us, call.id)))
+        ordered = tuple(sorted(set(calls), key=lambda call: (call.invoke_us, str(call.id))))
         if promise not in self.smallest or len(ordered) < len(self.smallest[promise].calls):
             self.smallest[promise] = Violation(reason.replace(f"'{calls[0].folder}/", "'"), ordered)
-
-    def verdict(self, promise: str) -> tuple[PromiseVerdict, str]:
-        """The verdict on a promise, and its reason if one is known."""
-        if promise in self.smallest:
-            return "broken", self.smallest[promise].reason
-        if promise in self.not_offered:
-            return "not offered", self.not_offered[promise]
-        if promise in self.undecided or not self.held[promise]:
-            return "not observable", self.undecided.get(promise, "")
-        return "held", ""

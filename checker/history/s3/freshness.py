@@ -40,7 +40,7 @@ def condition_promise(*calls: Call) -> str:
 
 
 def _check_reads(key: KeyHistory, findings: Findings) -> None:
-    spoiled = [call for call in key.calls if call.request.delivery in ("cut", "damaged") and call.outcome == "refused"]
+    spoiled = [call for call in key.calls if call.request.delivery in ("cut", "damaged") and call.outcome == "failed"]
     for step in key.reads:
         assert step.found is not None
         promise, causes = _read_promise(key, step.call, spoiled)

@@ -49,14 +49,14 @@ class KeyHistory:
         self.calls = calls
         removals = (call for call in calls if call.request.action in DELETES and call.request.version)
         self.end_us = min((call.invoke_us for call in removals), default=math.inf)
-        puts = [call for call in calls if call.request.action in PUTS and call.outcome != "refused"]
+        puts = [call for call in calls if call.request.action in PUTS and call.outcome != "failed"]
         self.puts = {body_digest(call.request.body): call for call in puts}
         if len(self.puts) < len(puts):
             raise CannotCheck(f"{puts[0].request.key}: a body is written twice; give each write a label of its own")
         self.by_etag = grouped((call for call in puts if call.is_ok and call.reply.etag), lambda call: call.reply.etag)
         current = [call for call in calls if not call.request.version]
         attempts = [call for call in current if call.request.action in WRITES]
-        self.writes = [self._write(call, attempts) for call in attempts if call.outcome != "refused"]
+        self.writes = [self._write(call, attempts) for call in attempts if call.outcome != "failed"]
         in_time = [call for call in current if call.return_us < self.end_us]
         self.reads = [Step(call, call.return_us, found) for call in in_time if (found := self._read(call))]
         self.refusals = [Step(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]

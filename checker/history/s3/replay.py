@@ -10,13 +10,14 @@ import shutil
 import tempfile
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 from checker.errors import CannotCheck
 from checker.history.s3.calls import DELETES, LISTS, PUTS, READS, WRITES, Body, Call, Entry, body_digest
-from checker.history.s3.judge import folders_of
+from checker.history.s3.model import folders_of
 from checker.resources import specs
 from checker.tla import tlc
+from checker.verdict import Status
 
 SPEC: Final = specs() / "s3"
 UNKNOWN_WRITES_MAX: Final = 3
@@ -25,14 +26,12 @@ HEAP_MB: Final = 1024
 _CONFIG: Final = "INIT TraceInit NEXT TraceNext VIEW TraceView CONSTANTS Id = {} Call = {} AnyRequest = {}"
 _UNWRITTEN: Final = "<<-1>>"
 
-Replayed = Literal["accepted", "refused", "skipped"]
 
-
-def replay(calls: Sequence[Call], tool: tlc.Tool, timeout_s: float) -> dict[str, Replayed]:
-    """TLC's verdict on each folder. Those that it has not accepted in time are skipped. Raises CannotCheck."""
+def replay(calls: Sequence[Call], tool: tlc.Tool, timeout_s: float) -> dict[str, Status]:
+    """TLC's verdict on each folder. Those that it has not accepted in time are unchecked. Raises CannotCheck."""
     folders = {name: _Folder(own) for name, own in folders_of(calls).items() if name}
     chosen = {name: folder for name, folder in folders.items() if folder.is_replayable()}
-    verdicts: dict[str, Replayed] = dict.fromkeys(folders, "skipped")
+    verdicts: dict[str, Status] = dict.fromkeys(folders, "unchecked")
     if not chosen:
         return verdicts
     with tempfile.TemporaryDirectory(prefix="s3-replay-") as scratch:
@@ -42,7 +41,7 @@ def replay(calls: Sequence[Call], tool: tlc.Tool, timeout_s: float) -> dict[str,
         raise CannotCheck(f"TLC could not replay the history: {outcome.error}")
     accepted = set(re.findall(r'"accepted", (\d+)', "\n".join(outcome.printed)))
     for number, name in enumerate(chosen, 1):
-        verdicts[name] = "accepted" if str(number) in accepted else "skipped" if outcome.timed_out else "refused"
+        verdicts[name] = "accepted" if str(number) in accepted else "unchecked" if outcome.timed_out else "refused"
     return verdicts
 
 
@@ -73,7 +72,7 @@ class _Folder:
         names = sorted({name for request in named for name in (request.key, request.source, *request.keys) if name})
         self.keys = {name: number for number, name in enumerate(names, 1)}
         self._numbers: dict[object, int] = {"": 0}
-        self._writes = [call for call in calls if call.request.action in WRITES and call.outcome != "refused"]
+        self._writes = [call for call in calls if call.request.action in WRITES and call.outcome != "failed"]
         self._is_versioned = any(call.request.action == "ListObjectVersions" for call in calls)
         puts = [call for call in self._writes if call.request.body]
         self._by_digest = {body_digest(call.request.body): call.request.body for call in puts}
@@ -114,7 +113,7 @@ class _Folder:
         request = call.request
         if call.outcome == "unknown":
             return request.action in WRITES or request.action == "AbortMultipartUpload"
-        if call.outcome == "refused":
+        if call.outcome == "failed":
             return call.is_condition_false or call.is_missing or call.reply.code == "NoSuchUpload"
         if request.action in LISTS:
             return not request.delimiter and not any(call.overlaps(write) for write in self._writes)

@@ -19,7 +19,7 @@ def check_versions(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findin
     """Judge those keys of a folder whose versions were listed, with the key as the prefix."""
     pages = (call for call in calls if call.request.action == "ListObjectVersions" and call.request.key in keys)
     for name, own in grouped(pages, lambda call: call.request.key).items():
-        writes = [call for call in keys[name].calls if call.request.action in WRITES and call.outcome != "refused"]
+        writes = [call for call in keys[name].calls if call.request.action in WRITES and call.outcome != "failed"]
         if not _check_ids(writes, findings):
             continue
         quiet = [

@@ -123,7 +123,7 @@ def simulate(
             random.choice(states) if random.random() < stale else states[-1], function, argument
         )
         luck = random.random()
-        outcome: Outcome = "unknown" if luck < unknown else "refused" if luck > 0.97 else "ok"
+        outcome: Outcome = "unknown" if luck < unknown else "failed" if luck > 0.97 else "ok"
         if outcome == "ok" or luck < unknown / 2 or random.random() < stale:
             states = [*states[-3:], after]
         invoke_us = now - random.randrange(clients)
@@ -150,7 +150,7 @@ def disturbed(system: System, random: Random) -> list[Operation]:
 
 
 def _choices(left: Sequence[Operation]) -> Iterator[tuple[Operation, list[Operation]]]:
-    return ((each, [other for other in left if other is not each]) for each in left if each.outcome != "refused")
+    return ((each, [other for other in left if other is not each]) for each in left if each.outcome != "failed")
 
 
 def has_order(system: System, left: Sequence[Operation], state: Any, *, real_time: bool = True) -> bool:

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from checker.history import History, Operation, Outcome, find_model, judge
+from checker.history import History, Operation, Outcome, check_history, find_model
 
 MANUAL = (Path(__file__).parents[3] / "docs/verify/histories.md").read_text()
 LEVELS = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"]
-OUTCOMES: dict[str, Outcome] = {"!": "refused", "?": "unknown"}
+OUTCOMES: dict[str, Outcome] = {"!": "failed", "?": "unknown"}
 
 # Operations follow each other: "function argument > result". A leading "!" is refused, and "?" unknown.
 OBJECTS = [
@@ -96,7 +96,7 @@ def transaction(number: int, text: str) -> Operation:
 @pytest.mark.parametrize(("model", "anomaly", "text"), OBJECTS)
 def test_an_anomaly_gets_its_documented_name(model: str, anomaly: str, text: str) -> None:
     history = History([call(*each) for each in enumerate(text.split("; "))])
-    assert judge(find_model(model), history).anomaly_counts == {anomaly: 1}
+    assert check_history(find_model(model), history).anomaly_counts == {anomaly: 1}
     assert f"`{anomaly}`" in MANUAL
 
 
@@ -105,12 +105,12 @@ def test_an_anomaly_of_transactions_is_forbidden_from_its_isolation_level_on(
     lowest: str, anomaly: str, text: str
 ) -> None:
     history = History([transaction(*each) for each in enumerate(text.split("; "))])
-    found = [list(judge(find_model(f"append:{level}"), history).anomaly_counts)[:1] for level in LEVELS]
+    found = [list(check_history(find_model(f"append:{level}"), history).anomaly_counts)[:1] for level in LEVELS]
     assert found == [[anomaly] if rank >= LEVELS.index(lowest) else [] for rank in range(len(LEVELS))]
     assert f"`{anomaly}`" in MANUAL
 
 
 def test_the_search_keeps_only_what_matters_of_a_long_history() -> None:
     texts = ["write 1", "read > 1"] * 100 + ["write 2", "read > 2", "write 3", "write 4", "read > 2", "write 5"]
-    [anomaly] = judge(find_model("register"), History([call(*each) for each in enumerate(texts)])).anomalies
+    [anomaly] = check_history(find_model("register"), History([call(*each) for each in enumerate(texts)])).anomalies
     assert [str(each) for each in anomaly.witness] == ["#200 write 2: ok", "#203 write 4: ok", "#204 read → 2"]

@@ -17,13 +17,14 @@ from checker.history import (
     History,
     Model,
     Operation,
+    check_history,
     deadline,
     encode_line,
     find_model,
-    judge,
     read_history,
     write_history,
 )
+from checker.verdict import read_verdict
 
 MANUAL = (Path(__file__).parents[3] / "docs/verify/histories.md").read_text()
 HISTORY, OUTPUT, STACK = (re.findall(f"```{kind}\n(.*?)```", MANUAL, re.S)[0] for kind in ("json", "text", "python"))
@@ -49,14 +50,14 @@ def test_the_manuals_history_is_refused_as_the_manual_says(file: Path) -> None:
 def test_a_kept_run_is_judged_again_and_keeps_its_first_verdict(file: Path) -> None:
     run = file.parent
     command(run, "--model", "register", "--out", run)
-    assert json.loads(command(run, "--json")[1])["anomaly_counts"] == {"stale-read": 1}
+    assert json.loads(command(run, "--json")[1])["checks"][0]["anomaly_counts"] == {"stale-read": 1}
     command(run, "--model", "cas-register")
-    models = [json.loads((folder / "verdict.json").read_text())["model"] for folder in (run, run / "rejudged")]
+    models = [read_verdict(folder / "verdict.json").model for folder in (run, run / "rechecked")]
     assert models == ["register", "cas-register"]
 
 
 def test_a_run_cannot_choose_a_file_to_execute(file: Path) -> None:
-    file.with_name("verdict.json").write_text('{"status": "accepted", "model": "evil.py"}')
+    file.with_name("verdict.json").write_text('{"checks": [{"name": "history", "model": "evil.py"}]}')
     assert "choose a --model" in command(file.parent)[1]
 
 
@@ -64,7 +65,7 @@ def test_reports_show_the_witness_and_escape_what_the_system_sent(file: Path) ->
     file.write_text(HISTORY.replace('"x"', '"<script>\\u001b"'))
     _, output = command(file, "--model", "register", "--out", file.parent)
     page = file.with_name("report.html").read_text()
-    assert page.count('class="op suspect"') == 2 * 3 and "partition n2" in page
+    assert page.count('class="op suspect ok"') == 2 * 3 and "partition n2" in page
     assert "<script>" not in page and "\x1b" not in output
     assert "stale-read" in ElementTree.parse(file.with_name("junit.xml")).findtext("testcase/failure", "")
 
@@ -138,8 +139,8 @@ def of_keys(*keys: str) -> History:
 
 
 def test_the_deadline_ends_one_long_step() -> None:
-    verdict = judge(Unruly(), of_keys("fine", "hangs"), deadline_s=0.3)
-    assert verdict.status == "undecided" and "the deadline passed" in verdict.reasons[0]
+    verdict = check_history(Unruly(), of_keys("fine", "hangs"), deadline_s=0.3)
+    assert verdict.status == "unchecked" and "the deadline passed" in verdict.reasons[0]
 
 
 def test_a_hard_task_yields_to_the_others_and_continues_without_duplicates(
@@ -161,6 +162,6 @@ def test_a_hard_task_yields_to_the_others_and_continues_without_duplicates(
 
 @pytest.mark.parametrize(("key", "reason"), [("dies", "process died"), ("raises", "KeyError('oops') at ")])
 def test_a_check_that_ends_early_keeps_its_partial_answers(key: str, reason: str) -> None:
-    verdict = judge(Unruly(), of_keys("fine", key, "wrong"), deadline_s=600)
-    assert verdict.keys == {"fine": "accepted", "wrong": "refused", key: "undecided"}
+    verdict = check_history(Unruly(), of_keys("fine", key, "wrong"), deadline_s=600)
+    assert verdict.keys == {"fine": "accepted", "wrong": "refused", key: "unchecked"}
     assert verdict.status == "refused" and reason in verdict.reasons[0]

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from checker.history import History, Operation, Verdict, find_model, judge
+from checker.history import Check, History, Operation, check_history, find_model
 from checker.history.models.registers import CasRegister
 from checker.history.sequential import SequentialModel
 from checker.tests.history.reference import (
@@ -32,8 +32,8 @@ BATCH = 10  # histories for each example: they cost less than Hypothesis takes t
 randoms = st.integers(0, 499).map(Random)
 
 
-def judged(name: str, operations: Sequence[Operation]) -> Verdict:
-    verdict = judge(find_model(name.split()[0]), History(operations))
+def judged(name: str, operations: Sequence[Operation]) -> Check:
+    verdict = check_history(find_model(name.split()[0]), History(operations))
     assert not any("raised" in reason for reason in verdict.reasons), verdict.reasons
     return verdict
 
@@ -53,7 +53,7 @@ def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> Non
     assert (verdict.status != "refused") == is_explained(history), (verdict, history)
     for anomaly in verdict.anomalies if name != "queue" else ():  # a queue's witness relies on what nobody received
         forgotten = [
-            each if each in anomaly.witness or each.outcome == "refused" else replace(each, outcome="unknown")
+            each if each in anomaly.witness or each.outcome == "failed" else replace(each, outcome="unknown")
             for each in history
         ]
         assert not is_explained(forgotten), (anomaly, history)
@@ -106,10 +106,10 @@ def test_a_database_passes_its_own_isolation_level_and_fails_the_next(snapshots:
 def test_only_a_history_with_evidence_is_accepted(name: str) -> None:
     history = simulate(SYSTEMS[name], Random(1), 100)
     unknown = [replace(each, outcome="unknown") for each in history]
-    refused = [replace(each, outcome="refused") for each in history]
+    refused = [replace(each, outcome="failed") for each in history]
     unread = [each for each in history if each.function in ("write", "add", "enqueue", "open", "transfer")]
     assert judged(name, history).status == "accepted"
-    assert {judged(name, each).status for each in ([], unknown, refused, unread)} == {"undecided"}
+    assert {judged(name, each).status for each in ([], unknown, refused, unread)} == {"unchecked"}
 
 
 @pytest.mark.parametrize("name", [name for name in SYSTEMS if name != "bank"])  # a bank may be stale

@@ -3,13 +3,13 @@
 import msgspec
 
 from checker.history.amberio.archive import ArchiveEvent, Arrival
-from checker.run_file import RunFile
+from checker.history.amberio.model import ClusterRunFile
 from checker.tests.rules.records import Records
 from checker.tests.test_history_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, doubt, put
 
 
 def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
-    return Records([], msgspec.to_builtins([*ALL, *events]), run=RunFile(archive=KEYS), arrivals=arrivals)
+    return Records([], msgspec.to_builtins([*ALL, *events]), run=ClusterRunFile(archive=KEYS), arrivals=arrivals)
 
 
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")

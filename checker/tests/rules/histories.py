@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from checker import history as consistency
-from checker.operations import Operation
+from checker.history.amberio.operations import ObjectOperation
 from checker.tests import test_history as plain
 from checker.tests import test_history_versions as versions
 from checker.tests.honest_register import PATH, sha256_of
@@ -18,7 +18,7 @@ V1, V2 = versions.W1, versions.W2
 LOST = put("u", 0, None)
 TAGGED = tag("t", 20, 30, 2)
 
-WRONG: dict[str, list[Operation]] = {
+WRONG: dict[str, list[ObjectOperation]] = {
     **{name: history for name, (history, _, _) in (plain.WRONG | versions.WRONG).items()},
     # each client by itself
     "a read with a write id": [W1, replace(READ, after=0, write_id="r")],

@@ -4,8 +4,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from checker.operations import ListedVersion, Operation
-from checker.run_file import ArchiveKeys, RunFile
+from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio.model import ClusterRunFile
+from checker.history.amberio.operations import ListedVersion, ObjectOperation
 from checker.tests.honest_register import PATH, etag_of
 from checker.tests.rules.records import Line, Records
 from checker.tests.test_history import delete, get, operation, put
@@ -31,7 +32,7 @@ def page(*items: object, **fields: Any) -> Line:
     return {"event": "List", "prefix": "a/", "after": None, "next_after": None, "items": items} | fields
 
 
-def listed(**shown: Any) -> Operation:
+def listed(**shown: Any) -> ObjectOperation:
     kind = "list_versions" if "versions" in shown else "list"
     return operation("l", 60, 70, kind=kind, path="a/", node="n1", **shown)
 
@@ -64,11 +65,11 @@ NULL_READ = get("r", 40, 50, 2, "w1", node="n1", of_version=0, version=0)
 TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
 FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9, request="f")
 NAMED = replace(W1, is_id_traced=False, request="w")
-THROUGH = RunFile(archive=ArchiveKeys("", "", {"": "write_back", "a/": "write_through"}))
+THROUGH = ClusterRunFile(archive=ArchiveKeys("", "", {"": "write_back", "a/": "write_through"}))
 ARCHIVED = {"event": "Respond", "path": PATH, "generation": 1}
 NEWER = accept(2, PATH) | {"deleted": True, "versions": []}
 FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")
-FINAL = RunFile(final_readers=["r"])
+FINAL = ClusterRunFile(final_readers=["r"])
 
 RIGHT = {
     "a write-through": Records([NAMED], of("w", *T1, ARCHIVED), run=THROUGH),
@@ -257,12 +258,12 @@ WRONG = {
     "another write quorum than was configured": Records(
         [],
         [read(0) | {"replicas": ["n1"], "write_quorum": 1}],
-        run=RunFile(replication={"factor": 3, "min_write_replicas": 2}),
+        run=ClusterRunFile(replication={"factor": 3, "min_write_replicas": 2}),
     ),
     "a final read that never succeeds": Records([W1, FAILED_READ], T1, run=FINAL),
     "final reads that are missing": Records([W1], T1, run=FINAL),
-    "fewer operations than were counted": Records([W1], T1, run=RunFile(operations={"total": 2})),
-    "a client's last line missing": Records([W1], T1, run=RunFile(clients={"w1": 2})),
-    "a stopped node without a trace": Records([W1], T1, run=RunFile(stopped=["n2"])),
-    "a stopped node without its Stop": Records([W1], T1, run=RunFile(stopped=["n1"])),
+    "fewer operations than were counted": Records([W1], T1, run=ClusterRunFile(operations={"total": 2})),
+    "a client's last line missing": Records([W1], T1, run=ClusterRunFile(clients={"w1": 2})),
+    "a stopped node without a trace": Records([W1], T1, run=ClusterRunFile(stopped=["n2"])),
+    "a stopped node without its Stop": Records([W1], T1, run=ClusterRunFile(stopped=["n1"])),
 }

@@ -9,10 +9,10 @@ from typing import Any
 import msgspec
 
 from checker import history
-from checker.history.amberio import models
 from checker.history.amberio.archive import RECORD, Arrival
-from checker.operations import HISTORY, Operation
-from checker.run_file import RunFile
+from checker.history.amberio.model import ClusterRunFile
+from checker.history.amberio.operations import ObjectOperation
+from checker.tests.support import write_operations
 from checker.tests.test_history import REGISTER
 from checker.trace.load import TraceFile, Traces
 
@@ -25,10 +25,10 @@ Judge = Callable[[], list[str]]
 class Records:
     """A history, the trace of n1, the traces of other nodes, run.json, and what arrived at the archive."""
 
-    operations: Sequence[Operation]
+    operations: Sequence[ObjectOperation]
     trace: Sequence[Line] = ()
     others: Mapping[str, Sequence[Line]] = field(default_factory=dict)
-    run: RunFile = field(default_factory=RunFile)
+    run: ClusterRunFile = field(default_factory=ClusterRunFile)
     arrivals: Sequence[Arrival] = ()
 
     def judge_in(self, folder: Path) -> Judge:
@@ -41,9 +41,10 @@ class Records:
                 numbered = [{"seq": seq} | line for seq, line in enumerate(lines, start=1)]
                 file.write_bytes(msgspec.json.Encoder().encode_lines(numbered))
                 traces.files.append(TraceFile(file, node, 1, 0, has_stop=lines[-1]["event"] == REGISTER.stop))
-        (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
+        write_operations(folder, self.operations)
+        (folder / "run.json").write_bytes(msgspec.json.encode(self.run))
         (folder / RECORD).write_bytes(msgspec.json.Encoder().encode_lines(self.arrivals))
-        return partial(_objections, "generations", models.Recorded(folder, REGISTER, traces, self.run))
+        return partial(_objections, "generations", history.TracedRun(folder, REGISTER, traces))
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,11 @@ class RegisterRecords:
     def judge_in(self, folder: Path) -> Judge:
         """Write the history to this folder."""
         folder.mkdir()
-        (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
-        recorded = models.Recorded(folder, REGISTER, Traces(REGISTER, ()), RunFile())
+        (folder / history.HISTORY_FILE).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
+        recorded = history.TracedRun(folder, REGISTER, Traces(REGISTER, ()))
         return partial(_objections, "register", recorded)
 
 
-def _objections(model: str, recorded: models.Recorded) -> list[str]:
-    judgement = models.judge(model, recorded)
-    return [*judgement.problems, *(fault.text for fault in judgement.faults)]
+def _objections(model: str, recorded: history.TracedRun) -> list[str]:
+    checks = history.find_model(model).check_run(recorded)
+    return [anomaly.explanation for check in checks for anomaly in check.anomalies]

@@ -12,13 +12,15 @@ from typing import Final
 
 from checker import run_file
 from checker.history import amberio as history
+from checker.history.amberio import model
+from checker.history.amberio.operations import ObjectOperation
 from checker.tests.rules import arrivals, histories, joins
 from checker.tests.rules.records import Judge, Records, RegisterRecords
 from checker.tests.rules.weakening import weakenings
 
 CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG
 ARGUED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("argued.toml").read_text())
-NOTES: Final = (history.unjudged,)
+NOTES: Final = (model.limitations, ObjectOperation.as_operation, ObjectOperation.__str__)
 """The sentences of these functions refuse nothing."""
 
 

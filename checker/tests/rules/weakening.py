@@ -1,6 +1,6 @@
 """Finds the checker's own rules in its source, and weakens them one at a time, in this process.
 
-A rule is a statement that reports: it makes a HistoryFault, returns or yields a sentence, or calls a function that
+A rule is a statement that reports: it makes a Anomaly, returns or yields a sentence, or calls a function that
 does. It is weakened by dropping it, and by making it apply less often: each alternative in a condition that leads to it
 is made false, and each requirement of an exemption before it is made true. Conditions are followed into local variables
 and into the predicates of the same module. Each row of a table in a function that reports is dropped, too.
@@ -65,7 +65,7 @@ def _functions(body: Sequence[ast.stmt], prefix: str = "") -> Iterator[tuple[str
 def _reporters(functions: Sequence[ast.FunctionDef]) -> set[str]:
     """The names of the functions that report, directly or not."""
     calls = [(function.name, _called(function)) for function in functions]
-    found = {"HistoryFault"} | {each.name for each in functions if any(map(_is_sentence, ast.walk(each)))}
+    found = {"Anomaly"} | {each.name for each in functions if any(map(_is_sentence, ast.walk(each)))}
     while more := {name for name, called in calls if called & found} - found:
         found |= more
     return found

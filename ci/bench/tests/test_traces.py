@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.support import event_of, refusals_of
 from checker.verify import Options, verify
 from ci.bench.traces import generate
 
@@ -24,8 +25,8 @@ def run_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_synthetic_traces_are_accepted_in_every_order(run_dir: Path, seed: int | None) -> None:
     verdict = verify(run_dir, Options(order_seed=seed))
     assert (verdict.status, verdict.reasons) == ("accepted", [])
-    assert verdict.events >= 3000 and verdict.traces == 12
-    assert "Refuse" not in verdict.never_taken and "Read" not in verdict.never_taken
+    assert verdict.events >= 3000 and verdict.replay.traces == 12
+    assert "Refuse" not in verdict.replay.never_taken and "Read" not in verdict.replay.never_taken
 
 
 def test_they_are_the_same_for_the_same_seed_and_others_for_another(tmp_path: Path) -> None:
@@ -46,6 +47,6 @@ def test_a_forgotten_promise_is_refused_at_the_same_event_in_every_order(tmp_pat
     lines[place] = json.dumps({**event, "was_promised": event["was_accepted"]})
     file.write_text("\n".join(lines) + "\n")
     verdict = verify(tmp_path, Options(order_seed=seed))
-    assert [refusal.event for refusal in verdict.refused] == [f"n2.1.{place + 1}"]
-    false = [conjunct.text for conjunct in verdict.refused[0].conjuncts if not conjunct.holds]
+    assert [event_of(refusal).id for refusal in refusals_of(verdict)] == [f"n2.1.{place + 1}"]
+    false = [conjunct.text for conjunct in verdict.refused_events[0].conjuncts if not conjunct.holds]
     assert false == ["Accept_was_promised(e) = promised[Accept_node(e)]"]

@@ -15,7 +15,7 @@ from impl.config.monitoring import TraceSettings
 from impl.environment import Clock
 from impl.errors import InvalidArgument, NeverWritten, PeerError
 from impl.services.admin.snapshot import Sizes, TraceName, read_piece
-from impl.services.admin.verification import REPORT, Verdict, verify
+from impl.services.admin.verification import REPORT, VerificationResult, verify
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
 """The most traces that a node checks itself: the checker takes memory and temporary space beside it."""
@@ -38,7 +38,7 @@ class Verification(msgspec.Struct):
     """`stage` is what it does now, or null if none is running. `verdict` is null until one has ended."""
 
     stage: str | None = None
-    verdict: Verdict | None = None
+    verdict: VerificationResult | None = None
 
 
 class TracesAdmin(Job):
@@ -120,6 +120,6 @@ class TracesAdmin(Job):
                 self._verification.verdict = await verify(self, report.parent, since_ms, on_stage, CHECKED_BYTES_MAX)
                 self._report = report.read_text(encoding="utf-8") if report.exists() else ""
         except OSError as error:
-            self._verification.verdict = Verdict(status="unchecked", reasons=[str(error)])
+            self._verification.verdict = VerificationResult(status="unchecked", reasons=[str(error)])
         finally:
             self._verification.stage = None

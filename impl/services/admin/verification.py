@@ -33,8 +33,8 @@ class Refusal(msgspec.Struct):
     time_ms: int = 0
 
 
-class Verdict(msgspec.Struct, kw_only=True):
-    """The checker's verdict on `traces` paths. `reasons` say why the cluster is unchecked.
+class VerificationResult(msgspec.Struct, kw_only=True):
+    """A summary of the checker's verdict on `traces` paths. `reasons` say why the cluster is unchecked.
 
     `timeline` has each node's number of events, in equal steps of time from `since_ms` to `until_ms`.
     """
@@ -52,7 +52,7 @@ class Verdict(msgspec.Struct, kw_only=True):
 
 async def verify(
     source: TraceSource, run: Path, since_ms: int, on_stage: Callable[[str], None], bytes_max: float
-) -> Verdict:
+) -> VerificationResult:
     """Judge the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
     try:
         if importlib.util.find_spec("checker") is None:
@@ -67,7 +67,7 @@ async def verify(
         verdict = await _check(run, members, began_ms, since_ms)
         _add_timeline(verdict, files, max(began_ms, since_ms))
     except (AmberioError, OSError, msgspec.DecodeError) as error:
-        return Verdict(status="unchecked", reasons=[str(error)])
+        return VerificationResult(status="unchecked", reasons=[str(error)])
     if verdict.status != "accepted" and (removed := _untraced(members, files)):
         verdict.status = "unchecked"
         verdict.reasons.append(
@@ -93,7 +93,7 @@ def _ever_members(run: Path) -> set[str]:
     return found
 
 
-async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> Verdict:
+async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> VerificationResult:
     manifest = "spec/moves/manifest.toml" if members else "spec/register.toml"
     described = {"id": "cluster", "manifest": manifest, "nodes": sorted(members), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
@@ -108,9 +108,24 @@ async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> 
             process.terminate()
     if not printed:
         raise InternalError(f"the checker ended with code {process.returncode}: {complaint[-500:].decode('latin-1')}")
-    verdict = msgspec.json.decode(printed, type=Verdict)
-    del verdict.refused[REFUSALS_MAX:]
-    return verdict
+    return _summarize(printed)
+
+
+def _summarize(verdict_json: bytes) -> VerificationResult:
+    """Take what the console shows from the checker's verdict (checker/verdict.py)."""
+    verdict = msgspec.json.decode(verdict_json)
+    trace = next(check for check in verdict["checks"] if check["name"] == "trace")
+    return VerificationResult(
+        status=verdict["status"],
+        events=trace["observations"],
+        traces=verdict["replay"]["traces"],
+        refused=[
+            Refusal(each["key"], each["event"]["id"], each["explanation"], each["event"]["time_ms"])
+            for each in trace["anomalies"][:REFUSALS_MAX]
+        ],
+        reasons=[reason for check in verdict["checks"] for reason in check["reasons"]],
+        coverage=verdict["replay"]["coverage"],
+    )
 
 
 class _TraceFile:
@@ -136,21 +151,14 @@ class _TraceFile:
         offset = bisect_left(self._offsets, time_ms, key=lambda at: self.line_at(at).time_ms)
         return self.line_at(offset - 1).seq if offset else 0
 
-    def time_of(self, seq: int) -> int:
-        return self.line_at(bisect_left(self._offsets, seq, key=lambda at: self.line_at(at).seq)).time_ms
 
-
-def _add_timeline(verdict: Verdict, files: Sequence[_TraceFile], since_ms: int) -> None:
+def _add_timeline(verdict: VerificationResult, files: Sequence[_TraceFile], since_ms: int) -> None:
     verdict.since_ms, verdict.until_ms = since_ms, max(since_ms, *(file.last.time_ms for file in files)) + 1
     edges_ms = [since_ms + (verdict.until_ms - since_ms) * step // BINS for step in range(BINS + 1)]
     for file in (file for file in files if file.last.time_ms >= since_ms):
         counts = verdict.timeline.setdefault(file.node, [0] * BINS)
         for step, (before, after) in enumerate(pairwise(map(file.count_before, edges_ms))):
             counts[step] += after - before
-    by_name = {file.name: file for file in files}
-    for refusal in verdict.refused:
-        name, _, seq = refusal.event.rpartition(".")
-        refusal.time_ms = by_name[name].time_of(int(seq))
 
 
 def _untraced(members: set[str], files: Sequence[_TraceFile]) -> list[str]:

@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.core.history import FLUSH_LINES, Operation, Recorder, RunClock
+from checker.history.amberio.operations import ObjectOperation, read_operations
+from tracegen.core.history import FLUSH_LINES, Recorder, RunClock
 from tracegen.systems.amberio.workload.window import RECENT_WRITES, Window
 
 
@@ -17,10 +18,10 @@ def recorder(tmp_path: Path) -> Recorder:
     return Recorder(tmp_path / "history.ndjson", RunClock())
 
 
-def operation(op: int, invoke_us: int, return_us: int | None, **more: object) -> Operation:
+def operation(op: int, invoke_us: int, return_us: int | None, **more: object) -> ObjectOperation:
     outcome = "unknown" if return_us is None else "ok"
     fields = {"client": "c", "op": op, "kind": "put", "path": "k", "node": "n1", "outcome": outcome} | more
-    return msgspec.convert(fields | {"invoke_us": invoke_us, "return_us": return_us}, Operation)
+    return msgspec.convert(fields | {"invoke_us": invoke_us, "return_us": return_us}, ObjectOperation)
 
 
 def test_every_operation_is_on_file_in_the_order_of_recording(recorder: Recorder, tmp_path: Path) -> None:
@@ -28,9 +29,8 @@ def test_every_operation_is_on_file_in_the_order_of_recording(recorder: Recorder
     for one in recorded:
         recorder.record(one)
     recorder.close()
-    lines = (tmp_path / "history.ndjson").read_bytes().splitlines()
     numbered = [msgspec.structs.replace(one, after=max(one.op - 1, 0)) for one in recorded]
-    assert [msgspec.json.decode(line, type=Operation) for line in lines] == numbered
+    assert read_operations(tmp_path) == numbered
     assert recorder.operations == recorder.writes_acknowledged == len(recorded)
 
 

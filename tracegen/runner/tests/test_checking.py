@@ -12,7 +12,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner import checking
 
-ACCEPTED = '{"status": "accepted"}'
+ACCEPTED = '{"checks": [{"name": "run"}]}'
 
 
 def checker_is(monkeypatch: pytest.MonkeyPatch, folder: Path, script: str) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from checker.tests.support import read_fields
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.run_paths import RunPaths, new_run
@@ -54,7 +55,7 @@ def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
     assert msgspec.convert(on_file, RunReport) == report
     assert on_file["id"] == "one" and on_file["seed"] == 5 and on_file["nodes"] == ["n1", "n2"]
     assert on_file["replication"] == {"factor": 2, "min_write_replicas": 2}
-    operations = [json.loads(line) for line in (root / "history.ndjson").read_text().splitlines()]
+    operations = read_fields(root)
     assert len(operations) == report.operations["total"] > 20
     assert {"final-n1", "final-n2", "n1-0", "n2-1"} <= {operation["client"] for operation in operations}
     (fault,) = [json.loads(line) for line in (root / "faults.ndjson").read_text().splitlines()]

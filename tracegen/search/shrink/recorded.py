@@ -12,10 +12,10 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 import typer
 
+from checker.history.amberio.operations import ObjectOperation, read_operations
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario, Workload
 from tracegen.core.schedule import PlannedFault, plan
@@ -64,8 +64,8 @@ def recorded(run_paths: RunPaths) -> Scenario:
     """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
     report = report_of(run_paths)
     scenario = scenarios.load(run_paths.scenario)
-    history, injections = run_paths.history.read_bytes(), run_paths.faults.read_bytes()
-    operations = msgspec.json.Decoder(Operation).decode_lines(history)
+    injections = run_paths.faults.read_bytes()
+    operations = read_operations(run_paths.history)
     struck = {each.name: each for each in msgspec.json.Decoder(Injection).decode_lines(injections)}
     faults = tuple(
         _fault(planned, struck.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
@@ -88,7 +88,7 @@ def recorded(run_paths: RunPaths) -> Scenario:
     )
 
 
-def list_operations(history: Sequence[Operation], scenario: Scenario, load_from_us: int) -> tuple[Listed, ...]:
+def list_operations(history: Sequence[ObjectOperation], scenario: Scenario, load_from_us: int) -> tuple[Listed, ...]:
     """The clients' operations by time. Each client's numbers increase, as it has one operation at a time."""
     ordered = sorted(history, key=lambda operation: (operation.invoke_us, operation.client, operation.op))
     prefix = scenario.key_prefix
@@ -116,7 +116,7 @@ def list_operations(history: Sequence[Operation], scenario: Scenario, load_from_
     )
 
 
-def _client(operation: Operation) -> str:
+def _client(operation: ObjectOperation) -> str:
     """The client's name in the list; "" for operations that are omitted."""
     if operation.client in (FIRST, BEFORE):
         return ""  # every run has these writes before its load
@@ -125,7 +125,7 @@ def _client(operation: Operation) -> str:
     return "" if operation.client.startswith(LAST_LOOK) else operation.client
 
 
-def _replays(operation: Operation) -> int:
+def _replays(operation: ObjectOperation) -> int:
     """The number of the put that this operation sends again; 0 if it is a write of its own."""
     if operation.write_id is None:
         return 0
@@ -135,12 +135,12 @@ def _replays(operation: Operation) -> int:
     return 0 if first == operation.op else first
 
 
-def _is_late(operation: Operation) -> bool:
+def _is_late(operation: ObjectOperation) -> bool:
     """Is it a finished put that was sent again when nodes may have forgotten it?"""
     return bool(operation.used_id and operation.like)
 
 
-def _kind(operation: Operation) -> str:
+def _kind(operation: ObjectOperation) -> str:
     if operation.kind == "get" and operation.span is not None:
         return "get_range"
     if _replays(operation):

@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
+from checker.history.amberio.operations import read_operations
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
-from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.writing import to_toml
@@ -82,7 +82,7 @@ def shrunk_to_file(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Noti
 
 
 def _story(run_paths: RunPaths, scenario: Scenario) -> list[str]:
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     injections = msgspec.json.Decoder(Injection).decode_lines(run_paths.faults.read_bytes())
     return story.timeline(history, injections, report_of(run_paths).load_from_us, scenario.key_prefix)
 

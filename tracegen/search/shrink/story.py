@@ -6,7 +6,7 @@ The lines become the comments at the top of a shrunk scenario's file. Pure: the 
 from collections.abc import Sequence
 from typing import Final
 
-from tracegen.core.history import Operation
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.faults.inject import Injection
 from tracegen.systems.amberio.watch.findings import Finding
 
@@ -48,7 +48,7 @@ _ASKED: Final = {
 
 
 def timeline(
-    history: Sequence[Operation], injections: Sequence[Injection], load_from_us: int, prefix: str
+    history: Sequence[ObjectOperation], injections: Sequence[Injection], load_from_us: int, prefix: str
 ) -> list[str]:
     """Operations and faults in order. The final reads are one line, as every node is asked for everything."""
     entries = [(each.invoke_us, _operation(each, prefix)) for each in history if not each.client.startswith(LAST_LOOK)]
@@ -64,13 +64,13 @@ def verdict(findings: Sequence[Finding]) -> list[str]:
     return [*lines, f"(and {more} findings more)"] if more > 0 else lines
 
 
-def _operation(operation: Operation, prefix: str) -> str:
+def _operation(operation: ObjectOperation, prefix: str) -> str:
     again = f", then {', then '.join(operation.tried[1:])}" if len(operation.tried) > 1 else ""
     node = (operation.tried[0] if operation.tried else operation.node) + again
     return f"{operation.client}/{operation.op} asks {node} to {_wanted(operation, prefix)}: {_answer(operation)}"
 
 
-def _wanted(operation: Operation, prefix: str) -> str:
+def _wanted(operation: ObjectOperation, prefix: str) -> str:
     key = operation.path.removeprefix(prefix)
     if operation.kind == "list":
         return f"list everything, {operation.page} at a time"
@@ -92,7 +92,7 @@ def _version(version: int | None) -> str:
     return "" if version is None else f" (version {version or 'null'})"
 
 
-def _answer(operation: Operation) -> str:
+def _answer(operation: ObjectOperation) -> str:
     if operation.outcome == "unknown":
         return "it never learns what came of it"
     if operation.outcome == "failed":

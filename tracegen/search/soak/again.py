@@ -6,11 +6,12 @@ from pathlib import Path
 import msgspec
 
 from checker.progress import Notify
+from checker.verdict import Verdict
 from tracegen.backends.choice import execute_on
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths, new_run
-from tracegen.runner.checking import Checked, Verdict, verify
+from tracegen.runner.checking import Checked, verify
 from tracegen.search.shrink.recorded import report_of
 
 
@@ -62,9 +63,9 @@ async def run_again(run_paths: RunPaths, notify: Notify) -> tuple[Judged, RunPat
 def first_reason(checked: Checked) -> str:
     """The first reason why a run is not accepted, in one line; "" if it is."""
     verdict = checked.verdict
-    for refusal in (*verdict.refused, *verdict.history):
-        return f"{refusal.key}: {refusal.event or refusal.rule}"
-    return next(iter((*verdict.problems, *verdict.reasons)), "")
+    for each in verdict.anomalies:
+        return f"{each.key}: {each.event.id if each.event else each.name}" if each.key else each.explanation
+    return next(iter(verdict.reasons), "")
 
 
 def what_went_wrong(checked: Checked) -> str:

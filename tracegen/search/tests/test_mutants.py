@@ -7,11 +7,11 @@ from typing import Any, Literal
 import pytest
 from typer.testing import CliRunner
 
+from checker.verdict import Verdict
 from tracegen.cli.main import app
 from tracegen.core.scenario import Scenario
 from tracegen.mutants import trials as real_trials
 from tracegen.mutants.trials import Trial, on_real_nodes
-from tracegen.runner.checking import Verdict
 
 Result = Literal["accepted", "refused", "unchecked"]
 
@@ -94,5 +94,5 @@ def test_json_is_all_that_is_printed_on_standard_output(monkeypatch: pytest.Monk
 
 
 def test_two_verdicts_do_not_share_their_lists() -> None:
-    first, second = Verdict("accepted"), Verdict("accepted")
-    assert first.refused is not second.refused
+    first, second = Verdict(checks=[]), Verdict(checks=[])
+    assert first.notes is not second.notes

@@ -4,16 +4,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from checker.history.amberio.operations import ObjectOperation, read_operations
 from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
 from tracegen.cli.main import app
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.search.shrink.attempts import way
@@ -92,7 +91,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
 
 
 def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     mine = [each for each in history if not each.client.startswith("final-")]
     return sorted(
         (each.client, each.op, each.kind, each.path, each.condition, each.span or (), _written_bytes(each))
@@ -101,7 +100,7 @@ def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:
     )
 
 
-def _written_bytes(operation: Operation) -> int:
+def _written_bytes(operation: ObjectOperation) -> int:
     """The size of the body that a put sends; the size that a read returns is not part of the request."""
     return operation.size_bytes or 0 if operation.kind == "put" else 0
 

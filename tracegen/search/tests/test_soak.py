@@ -11,9 +11,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from checker.tests.support import verdict_with
 from tracegen.backends.choice import BACKENDS, can_do
 from tracegen.cli.main import app
 from tracegen.core import scenario as scenarios
@@ -107,7 +109,7 @@ def test_a_run_that_is_accepted_is_counted_and_not_kept(tmp_path: Path) -> None:
 def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: Soaked) -> None:
     assert invoke("rejudge", str(Path(failed.run).parent))[0] == 0, "it is refused as it was"
     verdict = Path(failed.run) / "verdict.json"
-    verdict.write_bytes(verdict.read_bytes().replace(b'"refused"', b'"accepted"', 1))
+    verdict.write_bytes(msgspec.json.encode(verdict_with("accepted")))
     code, text = invoke("rejudge", failed.run)
     assert code == 1
     assert "was accepted, is refused" in text

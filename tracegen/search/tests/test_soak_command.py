@@ -12,11 +12,12 @@ from typing import Any, Final
 import pytest
 from typer.testing import CliRunner
 
+from checker.tests.support import verdict_with
 from impl.tests.waiting import run_in_idle_time
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import Checked, Verdict
+from tracegen.runner.checking import Checked
 from tracegen.search.soak import soaking
 
 pytestmark = pytest.mark.gate
@@ -51,7 +52,7 @@ class Runs:
 
     async def verify(self, run_paths: RunPaths) -> Checked:
         status: Any = {"accepted": "accepted", "failed": "refused"}.get(self.result, "unchecked")
-        return Checked(Verdict(status, problems=["n1 died"] if status == "refused" else []), 0, "", 0.1)
+        return Checked(verdict_with(status, "n1 died"), 0, "", 0.1)
 
 
 def soaked(monkeypatch: pytest.MonkeyPatch, room: Path, *results: str) -> tuple[int, list[dict[str, Any]]]:

@@ -11,9 +11,10 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from checker.tests.support import verdict_with
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
-from tracegen.runner.checking import Checked, Verdict
+from tracegen.runner.checking import Checked
 from tracegen.search.swarm import command, trial
 from tracegen.search.swarm.pool import try_seeds
 from tracegen.search.swarm.trial import Outcome, try_seed
@@ -135,7 +136,7 @@ def test_tlc_and_the_checks_in_the_loop_must_agree(
     outcome = Outcome(seed=1, found=found, by=("trace",) if found else (), is_adequate=True, kept=str(tmp_path / "1"))
 
     async def verify(places: object) -> Checked:
-        return Checked(Verdict(status), 0, "", 0.1)  # type: ignore[arg-type]
+        return Checked(verdict_with(status), 0, "", 0.1)
 
     monkeypatch.setattr(command, "try_seeds", lambda *_: [outcome])
     monkeypatch.setattr(command, "verify", verify)

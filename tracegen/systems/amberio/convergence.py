@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.core.history import Operation
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.systems.amberio.watch.order import in_slots
 
 CONVERGES_S: Final = 30.0
@@ -107,7 +107,7 @@ class Held:
                 found.append(f"{path}: {generations}")
         return found
 
-    def lacking(self, operations: Iterable[Operation], disks: Path) -> list[str]:
+    def lacking(self, operations: Iterable[ObjectOperation], disks: Path) -> list[str]:
         """One line for each replica that holds a head without its body. `disks` has a directory for each node.
 
         Only bodies of successful writes are looked for. Disks that are elsewhere, or simulated, are passed over.

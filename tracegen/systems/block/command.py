@@ -4,40 +4,28 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import cycle
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated
 
-import msgspec
 import typer
 
-from checker.history.blocks import PROMISES, Claim, Request, judge
+from checker.history.blocks import Guarantee, promise_checks
 from checker.progress import Progress
+from checker.report import echo_verdict, write_reports
 from checker.terminal import echo, echo_json
-from checker.verdict import HistoryFault
+from checker.verdict import Verdict, run_check
 from tracegen.backends.spawning import spawn
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths, last_lines, new_run
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.runner.checking import UNCHECKED
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
 from tracegen.systems.block.run import Connection, Plan, Run
 
 Connect = Callable[[], Awaitable[Connection]]
-
-
-class Verdict(msgspec.Struct, frozen=True):
-    """`promises` says of each whether it was kept, broken, not claimed or not tried. `trouble` ended the run early."""
-
-    status: Literal["accepted", "refused", "unchecked"]
-    promises: dict[str, str]
-    faults: list[HistoryFault]
-    answered: dict[str, int]
-    unanswered: int
-    trouble: str
 
 
 def block_command(
@@ -50,7 +38,7 @@ def block_command(
     crash: Annotated[
         str | None, typer.Option(metavar="COMMAND", help="Your own way to break the server, run in each round.")
     ] = None,
-    claim: Annotated[list[Claim] | None, typer.Option(help="A further promise to hold it to; repeatable.")] = None,
+    claim: Annotated[list[Guarantee] | None, typer.Option(help="A further promise to hold it to; repeatable.")] = None,
     rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = Plan.rounds,
     requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = Plan.requests,
     depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = Plan.depth,
@@ -81,14 +69,17 @@ def block_command(
         Plan(rounds, requests, depth, blocks, seed, patience), connect, breaker.crash if server or crash else None
     )
     trouble = asyncio.run(_execute(run, breaker))
-    verdict = _verdict(run.load.history, claim or (), trouble)
+    verdict = Verdict(run=str(run_paths.root), checks=promise_checks(run.load.history, claim or ())).extended(
+        run_check((), [trouble] if trouble else []),
+        notes=[] if server or crash else ["only connections were broken; to test durability, give --server or --crash"],
+    )
     run.load.save(run_paths.history)
-    run_paths.verdict.write_bytes(msgspec.json.encode(verdict))
+    write_reports(verdict, run_paths.root)
     if as_json:
         echo_json(verdict)
     else:
-        echo("\n".join(_lines(verdict, run_paths, only_connections=not (server or crash))))
-    raise typer.Exit({"accepted": ACCEPTED, "refused": REFUSED, "unchecked": UNCHECKED}[verdict.status])
+        echo_verdict(verdict)
+    raise typer.Exit(verdict.exit_code)
 
 
 def _connector(nbd: Sequence[str], iscsi: Sequence[str]) -> Connect:
@@ -156,29 +147,3 @@ async def _execute(run: Run, breaker: _Breaker) -> str:
     finally:
         await breaker.kill()
     return ""
-
-
-def _verdict(history: Sequence[Request], claims: Collection[Claim], trouble: str) -> Verdict:
-    faults = judge(history, claims)
-    answered = Counter[str]("fua" if each.fua else each.kind for each in history if each.return_us is not None)
-    needs: dict[str, str] = {"flush": "flush", "fua": "fua", Claim.TRIM_ZEROES: "trim"}
-    promises = {str(name): "kept" if answered[needs.get(name, "read")] else "not tried" for name in PROMISES}
-    promises |= {str(claim): "not claimed" for claim in Claim if claim not in claims}
-    promises |= {fault.rule: "BROKEN" for fault in faults}
-    unanswered = len(history) - answered.total()
-    if not trouble and unanswered > answered.total():
-        trouble = f"{unanswered} of {len(history)} requests failed"
-    return Verdict(
-        "refused" if faults else "unchecked" if trouble else "accepted", promises, faults, answered, unanswered, trouble
-    )
-
-
-def _lines(verdict: Verdict, run_paths: RunPaths, *, only_connections: bool) -> list[str]:
-    examples = {fault.rule: fault for fault in reversed(verdict.faults)}
-    lines = [f"{fault.key}: {fault.text}\n" for fault in examples.values()]
-    lines += [f"{name:23}{result:13}{PROMISES[name]}" for name, result in verdict.promises.items()]
-    counts = ", ".join(f"{count:,} {kind}" for kind, count in sorted(verdict.answered.items()))
-    lines.append(f"\nanswered: {counts or 'nothing'}; failed or cut off: {verdict.unanswered:,}")
-    if only_connections:
-        lines.append("only connections were broken; to test durability, give --server or --crash")
-    return [*lines, f"{run_paths.root}: {verdict.status}" + (f": {verdict.trouble}" if verdict.trouble else "")]

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Final
 from urllib.parse import urlsplit
 
-from checker.history.blocks import Request
+from checker.history.blocks import BlockRequest
 from tracegen.core.errors import HarnessError
 from tracegen.systems.block.load import DeviceError, span_of
 
@@ -57,7 +57,7 @@ class IscsiDevice:
             raise
         return device
 
-    async def execute(self, request: Request, content: bytes) -> bytes:
+    async def execute(self, request: BlockRequest, content: bytes) -> bytes:
         start, length = span_of(request)
         blocks = struct.pack(">QI", start // self._block_bytes, length // self._block_bytes)
         match request.kind:

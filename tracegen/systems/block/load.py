@@ -6,14 +6,13 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final, Protocol
 
-import msgspec
-
-from checker.history.blocks import GARBAGE, ZEROS, Kind, Request
+from checker.history import History, write_history
+from checker.history.blocks import GARBAGE, ZEROS, BlockRequest, RequestKind
 
 SECTOR_BYTES: Final = 512
 BLOCK_BYTES: Final = 4096
 SECTORS: Final = BLOCK_BYTES // SECTOR_BYTES
-WEIGHTS: Final[dict[Kind, float]] = {"write": 10, "read": 6, "flush": 1, "zero": 0.5, "trim": 0.5}
+WEIGHTS: Final[dict[RequestKind, float]] = {"write": 10, "read": 6, "flush": 1, "zero": 0.5, "trim": 0.5}
 COUNTS: Final = (1, 1, 1, 2, 3, 8)
 FUA_SHARE: Final = 0.1
 _STAMP: Final = struct.Struct("!QII")
@@ -28,11 +27,11 @@ class Device(Protocol):
 
     abilities: Collection[str]
 
-    async def execute(self, request: Request, content: bytes) -> bytes:
+    async def execute(self, request: BlockRequest, content: bytes) -> bytes:
         """Carry a request out, and return what it has read. Raises DeviceError."""
 
 
-def span_of(request: Request) -> tuple[int, int]:
+def span_of(request: BlockRequest) -> tuple[int, int]:
     """The offset and the length of a request, in bytes."""
     return request.block * BLOCK_BYTES, request.count * BLOCK_BYTES
 
@@ -41,28 +40,28 @@ class Load:
     """The requests of one run to the first `blocks` of a device. `run` tells its stamps from those of other runs."""
 
     def __init__(self, blocks: int, run: int, now_us: Callable[[], int]) -> None:
-        self.history: list[Request] = []
+        self.history: list[BlockRequest] = []
         self._blocks = blocks
         self._run = run
         self._now_us = now_us
         self._last_us = 0
 
-    def draw(self, rng: random.Random, session: int, abilities: Collection[str]) -> Request:
+    def draw(self, rng: random.Random, session: int, abilities: Collection[str]) -> BlockRequest:
         """A random request."""
         kinds = [kind for kind in WEIGHTS if kind in abilities]
         (kind,) = rng.choices(kinds, [WEIGHTS[each] for each in kinds])
         if kind == "flush":
-            return Request(session=session, kind=kind)
+            return BlockRequest(session=session, kind=kind)
         block = rng.randrange(self._blocks)
         count = min(rng.choice(COUNTS), self._blocks - block)
         fua = kind == "write" and "fua" in abilities and rng.random() < FUA_SHARE
-        return Request(session=session, kind=kind, block=block, count=count, fua=fua)
+        return BlockRequest(session=session, kind=kind, block=block, count=count, fua=fua)
 
-    def everything(self, session: int, kind: Kind = "read") -> Request:
+    def everything(self, session: int, kind: RequestKind = "read") -> BlockRequest:
         """A request for all blocks, at a time when nobody else writes to them."""
-        return Request(session=session, kind=kind, count=self._blocks, is_instant=kind == "read")
+        return BlockRequest(session=session, kind=kind, count=self._blocks, is_instant=kind == "read")
 
-    async def perform(self, device: Device, request: Request) -> bool:
+    async def perform(self, device: Device, request: BlockRequest) -> bool:
         """Send a request and record it; False if it failed."""
         self.history.append(request)
         request.number = len(self.history)
@@ -82,7 +81,7 @@ class Load:
 
     def save(self, file: Path) -> None:
         """Write the history, a line for each request."""
-        file.write_bytes(msgspec.json.Encoder().encode_lines(self.history))
+        write_history(History([request.as_operation() for request in self.history]), file)
 
     def _tick(self) -> int:
         """The time, but never the same twice: the order of events must not be lost."""

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from typing import Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from checker.history.blocks import Request
+from checker.history.blocks import BlockRequest
 from tracegen.systems.block.load import DeviceError, span_of
 
 PORT: Final = 10809
@@ -51,7 +51,7 @@ class NbdDevice:
         except (*_BROKEN, ValueError) as error:
             raise DeviceError(str(error)) from None
 
-    async def execute(self, request: Request, content: bytes) -> bytes:
+    async def execute(self, request: BlockRequest, content: bytes) -> bytes:
         if self._writer.is_closing():
             raise DeviceError("the connection is closed")
         start, length = span_of(request)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from checker.history.blocks import Request
+from checker.history.blocks import BlockRequest
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
@@ -84,7 +84,7 @@ class Run:
             self._connections.append(await self._connect())
         steps = [self.load.everything(self._session)]
         if is_first:
-            flush = [Request(session=self._session, kind="flush")] if "flush" in device.abilities else []
+            flush = [BlockRequest(session=self._session, kind="flush")] if "flush" in device.abilities else []
             steps = [self.load.everything(self._session, "write"), *flush, *steps]
         for request in steps:
             if not await self.load.perform(device, request):

@@ -13,6 +13,7 @@ from botocore.credentials import Credentials
 
 from checker.history.s3.calls import Request
 from checker.progress import Notify
+from checker.verdict import Verdict
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
@@ -24,7 +25,6 @@ from tracegen.systems.s3.certify import Run, Settings
 from tracegen.systems.s3.cleaning import written_keys
 from tracegen.systems.s3.mix import mix
 from tracegen.systems.s3.session import Session, Target, is_unanswered, together
-from tracegen.systems.s3.verdict import Certificate
 
 TIMEOUT_S: Final = 5.0
 READ_BACK_S: Final = 30.0
@@ -38,7 +38,7 @@ async def certify_under_faults(
     settings: Settings,
     run_paths: RunPaths,
     notify: Notify,
-) -> Certificate:
+) -> Verdict:
     """Start a system, test it until each fault has taken effect, and read everything back. Raises HarnessError."""
     kinds = chosen_faults(system, faults)
     if not kinds:

@@ -12,19 +12,24 @@ from datetime import UTC, datetime
 from typing import Final
 
 from checker.history import Fault, History, write_history
-from checker.history.s3.calls import NOT_SENT, Call, Request, as_operation
+from checker.history.s3.calls import NOT_SENT, Call, Request
 from checker.history.s3.findings import Findings
-from checker.history.s3.judge import judge_calls
-from checker.history.s3.replay import Replayed, replay
+from checker.history.s3.model import check_calls
+from checker.history.s3.replay import replay
 from checker.progress import Notify
+from checker.scope import Scope
 from checker.tla import tlc
+from checker.verdict import Check, Status, Verdict
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.s3 import probes, races
 from tracegen.systems.s3.cleaning import clean, is_transient
 from tracegen.systems.s3.mix import mix
 from tracegen.systems.s3.session import Session, Target, is_unanswered
-from tracegen.systems.s3.verdict import Certificate, Identity, findings_of, profiles_of, summarize_replay
+from tracegen.systems.s3.verdict import (
+    PROBE_VERSION,
+    conformance_checks,
+)
 
 ROUND_REQUESTS: Final = 5000
 PUT_RACES: Final = 0.12
@@ -51,9 +56,10 @@ class Settings:
     operations: int
     seed: int
     tool: tlc.Tool | None
+    application: str | None = None
 
 
-async def certify(target: Target, settings: Settings, run_paths: RunPaths, notify: Notify) -> Certificate:
+async def certify(target: Target, settings: Settings, run_paths: RunPaths, notify: Notify) -> Verdict:
     """Test a store, and keep the history. Raises HarnessError if it cannot be written to, or has an outage."""
     run = Run(target, settings, run_paths, notify)
     async with run.recording():
@@ -85,7 +91,7 @@ class Run:
         self._notify = notify
         self._started = datetime.now(UTC)
         self._findings = Findings()
-        self._replayed: dict[str, Replayed] = {}
+        self._replayed: dict[str, Status] = {}
         self._judge = ThreadPoolExecutor(1, "judge")
         self._judging: list[Future[None]] = []
         self._judged = 0
@@ -148,29 +154,39 @@ class Run:
         calls, self._judged = self.session.calls[self._judged :], len(self.session.calls)
         self._judging.append(self._judge.submit(self._judge_calls, calls))
 
-    def certificate(self) -> Certificate:
+    def certificate(self) -> Verdict:
         """The verdict on all that was recorded."""
         session, target = self.session, self.session.target
         tool = self._settings.tool
-        promises = findings_of(self._findings, self._replayed, target)
-        return Certificate(
-            endpoint=Identity(target.urls, session.bucket, target.region, tuple(sorted(session.servers))),
-            started=self._started.isoformat(timespec="seconds"),
-            seconds=round(time.monotonic() - session.origin_s, 1),
-            seed=self._settings.seed,
-            clients=session.clients,
-            requests=self._judged,
-            unanswered=sum(map(is_unanswered, session.calls[: self._judged])),
-            faults=tuple(fault.name for fault in self.faults),
-            promises=promises,
-            profiles=profiles_of(promises),
-            replay=summarize_replay(self._replayed, self._findings, tool.release) if tool else None,
-            left_behind=tuple(self._left),
+        unanswered = sum(map(is_unanswered, session.calls[: self._judged]))
+        left = [
+            f"the clean-up could not delete {len(self._left):,} items, such as {each}; delete them by hand"
+            for each in self._left[:1]
+        ]
+        return Verdict(
             run=str(self._run_paths.root),
+            checks=[
+                *conformance_checks(self._findings, self._replayed, target, self._settings.application),
+                Check("clean-up", reasons=left, promise="Nothing was left behind."),
+            ],
+            about={
+                "endpoint": ", ".join(target.urls),
+                "server": ", ".join(sorted(session.servers)),
+                "bucket": session.bucket,
+                "region": target.region,
+                "started": self._started.isoformat(timespec="seconds"),
+                "seed": str(self._settings.seed),
+                "probe_version": str(PROBE_VERSION),
+                "clients": str(session.clients),
+                "requests": str(self._judged),
+                "unanswered": str(unanswered),
+            },
+            scope=Scope([tool.release] if tool else []),
+            stages={"total": round(time.monotonic() - session.origin_s, 1)},
         )
 
     def _judge_calls(self, calls: Sequence[Call]) -> None:
-        judge_calls(calls, self._findings)
+        check_calls(calls, self._findings)
         if self._settings.tool is not None:
             self._replayed |= replay(calls, self._settings.tool, REPLAY_S)
 
@@ -211,7 +227,7 @@ class Run:
                 self._notify("cleaning up")
                 await self._clean()
                 self._run_paths.root.mkdir(parents=True, exist_ok=True)
-                write_history(History([as_operation(call) for call in calls], self.faults), self._run_paths.history)
+                write_history(History([call.as_operation() for call in calls], self.faults), self._run_paths.history)
         finally:
             self.session.close()
 

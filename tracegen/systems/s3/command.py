@@ -12,7 +12,9 @@ from botocore.credentials import Credentials
 from botocore.exceptions import BotoCoreError, ClientError
 
 from checker.errors import CannotCheck
+from checker.history import read_history
 from checker.progress import Progress
+from checker.report import as_junit, echo_verdict, write_reports
 from checker.terminal import echo, echo_json
 from checker.tla import tlc
 from tracegen.core.errors import HarnessError
@@ -24,7 +26,6 @@ from tracegen.systems.loading import load
 from tracegen.systems.s3.breaking import certify_under_faults
 from tracegen.systems.s3.certify import Settings, certify
 from tracegen.systems.s3.profiles import PROFILES
-from tracegen.systems.s3.reports import as_junit, as_text, write_reports
 from tracegen.systems.s3.session import Target
 from tracegen.systems.s3.wire import DEFAULT_REGION
 
@@ -57,7 +58,7 @@ def s3_command(
     seed: Annotated[int, typer.Option(min=0, help="Decides the choices of clients and faults.")] = 1,
     runs: Annotated[Path, typer.Option(help="Where the run's directory is created.")] = RUNS,
     junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print the certificate as JSON and nothing else.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the verdict as JSON and nothing else.")] = False,
 ) -> None:
     """Find out whether an S3 endpoint keeps the promises that applications rely on.
 
@@ -75,7 +76,7 @@ def s3_command(
         if bool(endpoint) == bool(system) or (endpoint and (faults or options)):
             raise HarnessError("give either --endpoint URL, or --break SYSTEM with its --faults and --set")
         target = _target(endpoint or (), bucket, region, keys)
-        settings = Settings(clients, operations, seed, tlc.locate() if with_tlc else None)
+        settings = Settings(clients, operations, seed, tlc.locate() if with_tlc else None, application)
         runs.mkdir(parents=True, exist_ok=True)
         with Progress("s3") as progress:
             if system:
@@ -85,17 +86,18 @@ def s3_command(
             else:
                 run_paths = new_run(runs, "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
                 run = certify(target, settings, run_paths, progress.notify)
-            certificate = run_interruptibly(run)
-        write_reports(certificate, run_paths.root)
+            verdict = run_interruptibly(run)
+        write_reports(verdict, run_paths.root)
         if junit is not None:
-            junit.write_bytes(as_junit(certificate))
+            junit.write_bytes(as_junit(verdict))
     except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
         _fail(error)
     if as_json:
-        echo_json(certificate)
+        echo_json(verdict)
     else:
-        echo(as_text(certificate))
-    raise typer.Exit(certificate.exit_code(application))
+        echo_verdict(verdict, read_history(run_paths.root))
+        echo(f"report: {run_paths.html}")
+    raise typer.Exit(verdict.exit_code)
 
 
 def _fail(error: BaseException) -> NoReturn:

@@ -124,7 +124,7 @@ async def spoiled_parts(session: Session) -> None:
     part = Request("UploadPart", key, upload=created.reply.upload, part=1)
     intact = await session.send(WRITER, replace(part, body=session.body(), checksum="md5"))
     damaged = await session.send(WRITER, replace(part, body=session.body(), checksum="md5", delivery="damaged"))
-    if intact.is_ok and damaged.outcome == "refused":
+    if intact.is_ok and damaged.outcome == "failed":
         await session.send(WRITER, replace(part, body=session.body(LARGE_BYTES), delivery="cut"))
         await asyncio.sleep(connection.PAUSE_S)
         await session.send(WRITER, multipart.completion([intact]))

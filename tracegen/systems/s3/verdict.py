@@ -1,22 +1,18 @@
-"""The certificate, as certificate.json has it. Other programs read it: within a schema, fields are only added."""
+"""The checks of a conformance report: one for each promise of S3, one for each application, and TLC's replay."""
 
 from collections import Counter
-from collections.abc import Mapping
-from typing import Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final
 
-import msgspec
-
-from checker.history.s3.calls import Call
-from checker.history.s3.findings import Findings, PromiseVerdict
+from checker.history.s3.findings import Findings, Violation
+from checker.history.s3.model import S3Bucket
 from checker.history.s3.promises import PROMISES
-from checker.history.s3.replay import Replayed
-from checker.scope import Release
-from checker.terminal import printable
-from tracegen.systems.s3.curl import curl_line, describe_reply, describe_request
+from checker.terminal import one_line
+from checker.verdict import Anomaly, Check, Status
+from tracegen.systems.s3.curl import curl_line
 from tracegen.systems.s3.profiles import DURABILITY, PROFILES
 from tracegen.systems.s3.session import Target
 
-SCHEMA: Final = 2
 PROBE_VERSION: Final = 3
 """Raise it when requests or checks change so that the same store may get another verdict."""
 _NO_VERSIONS: Final = "no versions were seen; leave --bucket out, or name a bucket with versioning"
@@ -27,127 +23,72 @@ _UNOBSERVED: Final = {
 }
 
 
-class Identity(msgspec.Struct, frozen=True):
-    """What was tested. `servers` are the values of its Server header."""
-
-    urls: tuple[str, ...]
-    bucket: str
-    region: str
-    servers: tuple[str, ...]
-
-
-class Evidence(msgspec.Struct, frozen=True):
-    """One request of a witness. `id` is that in the history; times count from the start of the run."""
-
-    id: int
-    client: str
-    invoke_us: int
-    return_us: int
-    request: str
-    reply: str
-    curl: str
+def conformance_checks(
+    findings: Findings, replayed: Mapping[str, Status], target: Target, application: str | None = None
+) -> list[Check]:
+    """`replayed` is TLC's result for each folder. Required are the promises that were observed, or `application`."""
+    promises = {name: _promise(name, findings, replayed, target, application is None) for name in PROMISES}
+    applications = [_application(name, promises, findings, name == application) for name in PROFILES]
+    return [*promises.values(), *applications, *([_replay(replayed, findings)] if replayed else [])]
 
 
-class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """The verdict on a promise. `refused_by_tlc`: TLC, too, refuses the history that the witness is taken from."""
-
-    verdict: PromiseVerdict
-    statement: str
-    theorem: str
-    observations: int
-    violations: int
-    reason: str
-    witness: tuple[Evidence, ...]
-    refused_by_tlc: bool
-
-
-class Fit(msgspec.Struct, frozen=True):
-    """Unsafe if a promise that the application needs is broken or not offered; else unknown if one was not observed."""
-
-    verdict: Literal["safe", "unsafe", "unknown"]
-    lacks: tuple[str, ...]
-    unobserved: tuple[str, ...]
-
-
-class Replay(msgspec.Struct, frozen=True):
-    """How many folders TLC judged how. `unexplained` are those that it refuses although they break no promise."""
-
-    accepted: int
-    refused: int
-    skipped: int
-    unexplained: tuple[str, ...]
-    tlc: Release
+def _promise(name: str, findings: Findings, replayed: Mapping[str, Status], target: Target, decides: bool) -> Check:
+    anomalies, reasons = [], []
+    if violation := findings.smallest.get(name):
+        text = f"{one_line(violation.reason)}\nTheorem {PROMISES[name].theorem}."
+        if replayed.get(violation.calls[0].folder) == "refused":
+            text += " TLC refuses the history of this folder, too."
+        witness = tuple(call.as_operation() for call in violation.calls)
+        anomalies.append(Anomaly(name, text, witness, script=tuple(_script(violation, target))))
+    elif name in findings.not_offered:
+        reasons.append(f"not offered: {one_line(findings.not_offered[name])}")
+    elif name in findings.undecided or not findings.held[name]:
+        why = findings.undecided.get(name) or _UNOBSERVED.get(name, "no reply put it to the test")
+        reasons.append(f"not observable: {one_line(why)}")
+    return Check(
+        name,
+        anomalies,
+        reasons,
+        promise=PROMISES[name].statement,
+        observations=findings.held[name] + findings.broken[name],
+        anomaly_counts={name: findings.broken[name]},
+        is_required=decides and not reasons,
+        model=S3Bucket.name,
+    )
 
 
-class Certificate(msgspec.Struct, frozen=True, kw_only=True):
-    """docs/verify/s3-conformance.md describes the fields."""
-
-    schema: int = SCHEMA
-    probe_version: int = PROBE_VERSION
-    endpoint: Identity
-    started: str
-    seconds: float
-    seed: int
-    clients: int
-    requests: int
-    unanswered: int
-    faults: tuple[str, ...]
-    promises: dict[str, Finding]
-    profiles: dict[str, Fit]
-    replay: Replay | None
-    left_behind: tuple[str, ...]
-    run: str
-
-    @property
-    def broken(self) -> dict[str, Finding]:
-        return {name: finding for name, finding in self.promises.items() if finding.verdict == "broken"}
-
-    def exit_code(self, application: str | None) -> int:
-        """1 if a promise is broken, or the application is unsafe; else 2 if that is unknown or something is left."""
-        fit = self.profiles[application].verdict if application else "unsafe" if self.broken else "safe"
-        return 1 if fit == "unsafe" else 2 if fit == "unknown" or self.left_behind else 0
+def _script(violation: Violation, target: Target) -> Iterator[str]:
+    """It is pasted into shells, where a line break or a control character from the store could start a command."""
+    for call in violation.calls:
+        yield one_line(f"# {call.client}, {call.invoke_us / 1e6:.4f} to {call.return_us / 1e6:.4f} s: {call}")
+        yield one_line(curl_line(call, target))
 
 
-def findings_of(findings: Findings, replayed: Mapping[str, Replayed], target: Target) -> dict[str, Finding]:
-    """The finding for every promise."""
-    every = {}
-    for name, promise in PROMISES.items():
-        verdict, reason = findings.verdict(name)
-        if verdict == "not observable" and not reason:
-            reason = _UNOBSERVED.get(name, "no reply put it to the test")
-        calls = findings.smallest[name].calls if verdict == "broken" else ()
-        every[name] = Finding(
-            verdict=verdict,
-            statement=promise.statement,
-            theorem=promise.theorem,
-            observations=findings.held[name] + findings.broken[name],
-            violations=findings.broken[name],
-            reason=printable(reason),
-            witness=tuple(_evidence(call, target) for call in calls),
-            refused_by_tlc=bool(calls) and replayed.get(calls[0].folder) == "refused",
-        )
-    return every
+def _application(name: str, promises: Mapping[str, Check], findings: Findings, is_required: bool) -> Check:
+    """Refused if a promise that it needs is broken or not offered; else unchecked if one was not observed."""
+    lacks = [each for each in (*PROFILES[name], DURABILITY) if promises[each].anomalies or each in findings.not_offered]
+    unobserved = [each for each in PROFILES[name] if promises[each].reasons and each not in lacks]
+    return Check(
+        name,
+        [Anomaly("unsafe", f"{name} lacks {', '.join(lacks)}")] if lacks else [],
+        [f"could not observe {', '.join(unobserved)}"] if unobserved else [],
+        promise="The promises that this application relies on were seen to hold. That is evidence, not proof.",
+        is_required=is_required,
+    )
 
 
-def _evidence(call: Call, target: Target) -> Evidence:
-    texts = describe_request(call), describe_reply(call), curl_line(call, target)
-    # These are pasted into shells, where a line break or a control character from the store could start a command.
-    lines = (printable(text).replace("\n", " ") for text in texts)
-    return Evidence(call.id, call.client, call.invoke_us, call.return_us, *lines)
-
-
-def profiles_of(promises: Mapping[str, Finding]) -> dict[str, Fit]:
-    """Whether each application has what it needs."""
-    fits = {}
-    for application, needed in PROFILES.items():
-        lacks = tuple(name for name in (*needed, DURABILITY) if promises[name].verdict in ("broken", "not offered"))
-        unobserved = tuple(name for name in needed if promises[name].verdict == "not observable")
-        fits[application] = Fit("unsafe" if lacks else "unknown" if unobserved else "safe", lacks, unobserved)
-    return fits
-
-
-def summarize_replay(replayed: Mapping[str, Replayed], findings: Findings, tlc: Release) -> Replay:
-    """Compare TLC's verdicts with the findings."""
+def _replay(replayed: Mapping[str, Status], findings: Findings) -> Check:
+    """A second opinion, which decides nothing: the spec demands more than the promises do."""
     counts = Counter(replayed.values())
-    unexplained = {folder for folder, verdict in replayed.items() if verdict == "refused"} - findings.broken_folders
-    return Replay(counts["accepted"], counts["refused"], counts["skipped"], tuple(sorted(unexplained)), tlc)
+    refused = {folder for folder, status in replayed.items() if status == "refused"}
+    unexplained = sorted(refused - findings.broken_folders)
+    return Check(
+        "tlc-replay",
+        [Anomaly("refused-history", f"TLC refuses {folder}, which breaks no promise") for folder in unexplained],
+        ["no folder could be replayed"] if counts["unchecked"] == len(replayed) else [],
+        promise="The history of each folder is a behaviour of S3.tla.",
+        observations=counts["accepted"] + counts["refused"],
+        anomaly_counts={"refused-history": len(refused)},
+        keys=dict(replayed),
+        is_required=False,
+    )

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.history.blocks import OF_VOLUMES, PROMISES, Claim, Request, judge
+from checker.history.amberio.model import VOLUME_GUARANTEES
+from checker.history.blocks import PROMISES, BlockRequest, Guarantee, find_anomalies
 from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
 from tracegen.systems.block.liar import LIES, Liar
@@ -16,8 +17,8 @@ from tracegen.systems.block.nbd import NbdDevice
 from tracegen.systems.block.run import Plan, Run
 
 
-def history_of(lie: str, seed: int, depth: int = 1) -> list[Request]:
-    async def record() -> list[Request]:
+def history_of(lie: str, seed: int, depth: int = 1) -> list[BlockRequest]:
+    async def record() -> list[BlockRequest]:
         async with await asyncio.start_server(Liar(lie).serve, "127.0.0.1", 0) as server:
             connect = partial(NbdDevice.connect, f"nbd://127.0.0.1:{server.sockets[0].getsockname()[1]}")
             run = Run(Plan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect, None)
@@ -28,13 +29,13 @@ def history_of(lie: str, seed: int, depth: int = 1) -> list[Request]:
     return asyncio.run(record())
 
 
-def broken(history: list[Request], claims: Collection[Claim]) -> set[str]:
-    return {fault.rule for fault in judge(history, claims)}
+def broken(history: list[BlockRequest], claims: Collection[Guarantee]) -> set[str]:
+    return {fault.name for fault in find_anomalies(history, claims)}
 
 
 @pytest.mark.parametrize(("lie", "promise"), [*LIES.items(), ("", "write-through")])
 def test_a_lie_is_caught_and_a_promise_that_is_not_made_is_not_required(lie: str, promise: str) -> None:
-    claims = [claim for claim in Claim if claim == promise]
+    claims = [claim for claim in Guarantee if claim == promise]
     histories = (history_of(lie, seed) for seed in range(50))
     history = next(each for each in histories if promise in broken(each, claims))
     assert not claims or broken(history, ()) == set()
@@ -46,11 +47,11 @@ def test_every_promise_has_its_lie() -> None:
 
 def test_an_honest_server_that_loses_its_cache_is_not_accused(is_small: bool) -> None:
     for seed in range(4 if is_small else 40):
-        assert judge(history_of("", seed, depth=1 + seed % 8), OF_VOLUMES) == []
+        assert find_anomalies(history_of("", seed, depth=1 + seed % 8), VOLUME_GUARANTEES) == []
 
 
 def test_there_is_no_verdict_without_consent_or_without_a_device(tmp_path: Path) -> None:
     command = ["block", f"--nbd=nbd://127.0.0.1:{free_ports(1)[0]}", f"--runs={tmp_path}", "--patience=0.1"]
-    for more, why in (([], "give --overwrite"), (["--overwrite"], "unchecked: no progress")):
+    for more, why in (([], "give --overwrite"), (["--overwrite"], "could not check: no progress")):
         ended = CliRunner().invoke(app, command + more)
         assert ended.exit_code == 2 and why in ended.output

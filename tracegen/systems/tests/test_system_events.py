@@ -40,6 +40,6 @@ def test_a_correct_history_is_accepted_only_if_the_spec_allows_the_log(guard: st
     (tmp_path / "toy.toml").write_text(MANIFEST)
     run_paths = RunPaths(tmp_path / "run")
     verdict = run_system(load(str(tmp_path)), Settings(faults=["kill"], seconds=0, fault_s=0.3), run_paths)
-    assert (verdict.status, verdict.traces, verdict.reasons) == (status, status, [])
+    assert (verdict.status, verdict.check("trace").status, verdict.reasons) == (status, status, [])
     assert verdict.events > 1
     assert (guard in run_paths.html.read_text()) == (status == "refused")

@@ -10,11 +10,12 @@ from typing import Any
 import pytest
 
 from checker.history import read_history
+from checker.verdict import Verdict
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Call, Client, Node, Refused, System
 from tracegen.systems import load, workloads
 from tracegen.systems.control import Control
-from tracegen.systems.run import Settings, SystemVerdict, run_system
+from tracegen.systems.run import Settings, run_system
 from tracegen.systems.workloads import WORKLOADS
 
 pytestmark = pytest.mark.gate
@@ -102,7 +103,7 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workloads, "OVERSLEEP_S", 0.01)
 
 
-def judged(store: Store, run: Path, clients: int = 4) -> SystemVerdict:
+def judged(store: Store, run: Path, clients: int = 4) -> Verdict:
     settings = Settings(workload=store.name, seconds=0, fault_s=0, rate_per_s=2000, clients=clients)
     return run_system(store, settings, RunPaths(run))
 
@@ -111,7 +112,7 @@ def judged(store: Store, run: Path, clients: int = 4) -> SystemVerdict:
 def test_a_correct_store_is_accepted(workload: str, tmp_path: Path) -> None:
     verdict = judged(Store(workload), tmp_path)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
-    assert set(verdict.outcomes) == {"ok", "refused", "unknown"}
+    assert set(verdict.check("history").outcomes) == {"ok", "failed", "unknown"}
 
 
 @pytest.mark.deep
@@ -133,7 +134,7 @@ def test_a_function_that_never_succeeds_gives_no_verdict(tmp_path: Path) -> None
             return super().invoke(call)
 
     verdict = judged(WithoutCas("cas-register"), tmp_path)
-    assert verdict.status == "undecided"
+    assert verdict.status == "unchecked"
     assert verdict.reasons[0].startswith("no cas succeeded") and verdict.reasons[0].endswith("unknown command")
 
 

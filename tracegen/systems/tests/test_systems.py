@@ -47,9 +47,9 @@ def test_a_new_system_is_accepted_as_it_was_written(flags: tuple[str, ...]) -> N
     assert tracegen("new-system", "my-store").exit_code == 2, "it is there already"
     verdict = verdict_on("my-store", 0)
     run = Path(verdict["run"])
-    assert {each["kind"] for each in verdict["faults"] if each["took_effect"]} == {"kill", "pause", "partition"}
+    assert {each.name for each in read_history(run).faults if each.took_effect} == {"kill", "pause", "partition"}
     assert json.loads((run / "verdict.json").read_text()) == verdict
-    assert len(read_history(run).operations) == sum(verdict["outcomes"].values())
+    assert len(read_history(run).operations) == sum(verdict["checks"][0]["outcomes"].values())
     assert "exit code -9" in (run / "report.html").read_text()
 
 
@@ -78,8 +78,10 @@ class Cut(ToySystem):
     def own_faults(self): return {{"cut": cut}}
 """)
     verdict = verdict_on("cut.py", 1, "--set", "reads=cached")
-    assert [(each["nodes"], each["evidence"]) for each in verdict["faults"]] == [(["n1"], "n1 was alone")]
-    assert verdict["anomalies"][0]["witness"]
+    assert [(list(each.nodes), each.detail) for each in read_history(Path(verdict["run"])).faults] == [
+        (["n1"], "n1 was alone")
+    ]
+    assert verdict["checks"][0]["anomalies"][0]["witness"]
     assert ElementTree.parse(Path(verdict["run"], "junit.xml")).find(".//failure") is not None
 
 
@@ -130,8 +132,8 @@ def test_a_node_that_crashes_is_reported_and_restarted() -> None:
         """
     )
     verdict = verdict_on("crash.toml", 0, "--faults", "crash")
-    assert verdict["faults"][0]["evidence"].endswith(": dead")
-    assert "ended by itself with exit code -10" in verdict["crashes"][0]
+    assert read_history(Path(verdict["run"])).faults[0].detail.endswith(": dead")
+    assert "ended by itself with exit code -10" in verdict["notes"][0]
 
 
 def test_an_installed_package_offers_systems_by_entry_points(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

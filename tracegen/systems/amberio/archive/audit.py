@@ -12,12 +12,12 @@ from urllib.parse import quote
 
 import msgspec
 
-from checker.run_file import ArchiveKeys
+from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.backends.archive.interface import ArchiveBehind
 from tracegen.backends.archive.shape import KEY_PREFIX
 from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Operation
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 from tracegen.systems.amberio.workload.client import Shared
@@ -53,7 +53,7 @@ class _NoResponse(Exception):
     """A node does not answer although there is no fault."""
 
 
-async def audit(shared: Shared, scenario: Scenario, operations: Sequence[Operation]) -> list[str]:
+async def audit(shared: Shared, scenario: Scenario, operations: Sequence[ObjectOperation]) -> list[str]:
     """One line for each problem in the archive. Call it once all faults are healed and clients have stopped writing."""
     archive = shared.cluster.archive
     if archive is None:

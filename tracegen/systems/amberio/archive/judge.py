@@ -10,11 +10,10 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
 
-from checker.history.amberio.archive import ArchiveEvent
-from checker.run_file import ArchiveKeys
+from checker.history.amberio.archive import ArchiveEvent, ArchiveKeys
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.backends.archive.interface import Change, Held
 from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.core.history import Operation
 
 AT_ONCE_US: Final = 10
 """Times this close may be equal: the history has whole microseconds."""
@@ -156,7 +155,7 @@ def finalized_early(events: Sequence[ArchiveEvent], request_lifetime_s: float) -
     return lines
 
 
-def acknowledged_too_early(operations: Sequence[Operation], past: Past, shape: ArchiveShape) -> list[str]:
+def acknowledged_too_early(operations: Sequence[ObjectOperation], past: Past, shape: ArchiveShape) -> list[str]:
     """One line for each write_through write that was acknowledged before the archive had it, or after it lost it.
 
     There are exceptions. A write need not have reached the archive if a concurrent deletion overtook it, or, when a

@@ -11,8 +11,8 @@ from itertools import count
 from typing import Any, Final
 
 from checker.history.cycles import Isolation
-from checker.history.history import Operation, Outcome
 from checker.history.models.append import AppendLists
+from checker.operations import Operation, Outcome
 from tracegen.core.cluster import Response
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features import appends
@@ -23,7 +23,7 @@ CATALOG: Final = "/iceberg/v1/tables-drill"
 NAMESPACES: Final = ("a", "b")
 """Each has one table, `t`."""
 SENDS_MAX: Final = 5
-_OUTCOMES: Final[dict[int, Outcome]] = {200: "ok", 204: "ok", 409: "refused"}
+_OUTCOMES: Final[dict[int, Outcome]] = {200: "ok", 204: "ok", 409: "failed"}
 
 
 class CatalogWorkload(FeatureWorkload):

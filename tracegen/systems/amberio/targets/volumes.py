@@ -15,7 +15,8 @@ from typing import Final
 
 import msgspec
 
-from checker.history.blocks import OF_VOLUMES, Request, judge
+from checker.history.amberio.model import VOLUME_GUARANTEES
+from checker.history.blocks import BlockRequest, find_anomalies
 from impl.config.apis import VolumeSettings
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import Disk
@@ -80,7 +81,7 @@ def simulate_volume(seed: int, run_paths: RunPaths) -> Outcome:
     run.load.save(run_paths.history)
     (run_paths.root / "volumes.ndjson").write_bytes(events)
     run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
-    found = [f"{fault.key}: {fault.text}" for fault in judge(history, OF_VOLUMES)] + problems
+    found = [f"{each.key}: {each.explanation}" for each in find_anomalies(history, VOLUME_GUARANTEES)] + problems
     return Outcome(seed, found, sum(each.return_us is not None for each in history), events.count(b'"Claim"'), run.bit)
 
 
@@ -99,11 +100,11 @@ class _Device:
 
     abilities: Collection[str] = (*WEIGHTS, "fua")
 
-    def __init__(self, execute: Callable[[Request, bytes], Awaitable[bytes]], problems: list[str]) -> None:
+    def __init__(self, execute: Callable[[BlockRequest, bytes], Awaitable[bytes]], problems: list[str]) -> None:
         self._execute = execute
         self._problems = problems
 
-    async def execute(self, request: Request, content: bytes) -> bytes:
+    async def execute(self, request: BlockRequest, content: bytes) -> bytes:
         try:
             return await self._execute(request, content)
         except AmberioError as error:
@@ -224,7 +225,7 @@ class _Run:
         """Read the volume beside its writer: directly, in a new snapshot, or in a clone that outlives its snapshot."""
         session, how = next(self._sessions), self._rng.choice(("live", "snapshot", "clone"))
 
-        async def read(request: Request, content: bytes) -> bytes:
+        async def read(request: BlockRequest, content: bytes) -> bytes:
             if how == "live":
                 return await _read(service, f"{NAME}@live")
             name = (await service.operations.snapshot(NAME, f"s{session}")).name
@@ -254,7 +255,7 @@ async def _read(service: VolumeService, name: str) -> bytes:
         return await disk.read(0, disk.size_bytes)
 
 
-async def _execute(disk: Disk, request: Request, content: bytes) -> bytes:
+async def _execute(disk: Disk, request: BlockRequest, content: bytes) -> bytes:
     start, length = span_of(request)
     match request.kind:
         case "read":

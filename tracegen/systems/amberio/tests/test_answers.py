@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
+from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Connection, Response
-from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3
@@ -74,6 +74,6 @@ def test_a_list_has_the_size_of_what_was_written(api: str, size: int, is_right: 
     client = Native() if api == "native" else S3("b", "enabled")
     client._sizes.learn("e", len(BODY))
     pages = cast(Connection, Pages([LISTS[api].format(size=size)]))
-    kind: Kind = "list_versions" if api == "s3 versions" else "list"
+    kind: OperationKind = "list_versions" if api == "s3 versions" else "list"
     result = asyncio.run(client.read(pages, Read("c", 1, kind, "b/", "n1", 1.0)))
     assert (result.unexpected is None) == is_right

@@ -2,10 +2,11 @@
 
 import pytest
 
-from checker.run_file import ArchiveKeys
+from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio.operations import ObjectOperation, OperationKind
+from checker.operations import Outcome
 from tracegen.backends.archive.interface import Change, Held
 from tracegen.backends.archive.shape import ArchiveShape, ModeRule
-from tracegen.core.history import Kind, Operation, Outcome
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 
 KEYS = ArchiveKeys("cluster/", "run/")
@@ -80,9 +81,11 @@ def test_a_late_write_may_take_bytes_that_came_again_for_those_that_it_saw() -> 
     assert changes((1, "one"), (3, "empty"), (2, "two")).steps_back() != []
 
 
-def op(kind: Kind, invoke_s: float, return_s: float | None, generation: int, path: str = "run/k") -> Operation:
+def op(
+    kind: OperationKind, invoke_s: float, return_s: float | None, generation: int, path: str = "run/k"
+) -> ObjectOperation:
     outcome: Outcome = "unknown" if return_s is None else "ok"
-    return Operation(
+    return ObjectOperation(
         client="n1-0",
         op=1,
         kind=kind,
@@ -96,7 +99,7 @@ def op(kind: Kind, invoke_s: float, return_s: float | None, generation: int, pat
     )
 
 
-def early(operations: list[Operation], *changes: tuple[float, str, int | None]) -> list[str]:
+def early(operations: list[ObjectOperation], *changes: tuple[float, str, int | None]) -> list[str]:
     return acknowledged_too_early(operations, past(*changes), SHAPE)
 
 

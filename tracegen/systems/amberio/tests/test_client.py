@@ -1,13 +1,13 @@
 """What a client records of a write that it sent twice: a known outcome only if no late attempt can change it."""
 
 import asyncio
-import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import cast
 
 import pytest
 
+from checker.history.amberio.operations import read_operations
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import Lost
 from tracegen.core.history import Recorder, RunClock
@@ -66,9 +66,8 @@ def written_down(
         recorder.close()
 
     asyncio.run(story())
-    (line,) = (room / "history.ndjson").read_text().splitlines()
-    operation = json.loads(line)
-    return operation["outcome"], operation["generation"]
+    (operation,) = read_operations(room)
+    return operation.outcome, operation.generation
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tracegen.core.history import Operation
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.systems.amberio.convergence import IN_HEAD_BYTES_MAX, Held
 
 NODES = ("n1", "n2", "n3")
@@ -36,10 +36,10 @@ def test_a_replica_with_another_head_is_a_difference(late: dict[str, Any], tmp_p
     assert line.startswith("k: n1 has generation 2, n2 has generation 2, n3 has generation ")
 
 
-def put(size_bytes: int, **changed: Any) -> Operation:
+def put(size_bytes: int, **changed: Any) -> ObjectOperation:
     fields: dict[str, Any] = {"client": "c", "op": 1, "kind": "put", "path": "k", "node": "n1", "outcome": "ok"}
     fields |= {"invoke_us": 1, "return_us": 2, "generation": 2, "sha256": DIGEST, "size_bytes": size_bytes}
-    return Operation(**{**fields, **changed})
+    return ObjectOperation(**{**fields, **changed})
 
 
 def test_a_replica_without_the_body_of_its_head_is_named(tmp_path: Path) -> None:

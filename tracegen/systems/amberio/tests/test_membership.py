@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.support import refusals_of
 from tracegen.backends.choice import execute_on
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core import scenario as scenarios
@@ -48,7 +49,7 @@ def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
     outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
     checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
-    assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text
+    assert (checked.verdict.status, bool(refusals_of(checked.verdict))) == (status, bool(mutants)), checked.text
 
 
 @pytest.mark.deep

@@ -3,12 +3,11 @@
 import tomllib
 from pathlib import Path
 
-import msgspec
 import pytest
 
+from checker.history.amberio.operations import read_operations
 from tracegen.core import scenario as scenarios
 from tracegen.core.errors import ScenarioError
-from tracegen.core.history import Operation
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
@@ -74,7 +73,7 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
     report = simulate(story, 1, run_paths)
     assert report.adequate
     assert look(run_paths, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     written = [
         (each.client, each.op, each.kind, each.node, each.condition, each.generation, each.status)
         for each in sorted(history, key=lambda operation: (operation.invoke_us, operation.client))
@@ -133,7 +132,7 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(story, 1, run_paths)
     assert look(run_paths, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     written = [
         (each.client, each.kind, each.of_version, each.generation, each.version, each.deleted, each.status)
         for each in sorted(history, key=lambda operation: operation.invoke_us)
@@ -174,7 +173,7 @@ def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(parsed("\n".join([*puts, late])), 1, run_paths)
     assert look(run_paths, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     first, again = (each for each in history if each.client == "a")
     assert (again.generation, again.sha256) == (generation, first.sha256)
     assert (again.write_id == first.write_id) == (generation == 1)
@@ -196,7 +195,7 @@ def test_uploads_of_parts_old_versions_and_bodies_that_come_again_are_written_do
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(story, 1, run_paths)
     assert look(run_paths, report).found == ()
-    history = msgspec.json.Decoder(Operation).decode_lines(run_paths.history.read_bytes())
+    history = read_operations(run_paths.history)
     upload, _, tag, copied, repeated = (each for each in history if each.client == "a")
     assert (upload.parts, (upload.etag or "")[-2:], tag.of_version, copied.source_version) == (3, "-3", 2, 2)
     reads = {each.sha256 for each in history if each.client == "b"}

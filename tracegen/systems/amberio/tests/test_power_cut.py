@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.support import problems_of, refusals_of
 from tracegen.backends.choice import execute_on
 from tracegen.backends.disk.power import PoweredDisk
 from tracegen.core import scenario as scenarios
@@ -55,4 +56,6 @@ def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
     """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
     _, checked = judged(RunPaths(tmp_path / "run"), ["skip-fsync"])
     assert checked.verdict.status == "refused"
-    assert checked.verdict.refused or any("gave up what its disk held" in each for each in checked.verdict.problems)
+    assert refusals_of(checked.verdict) or any(
+        "gave up what its disk held" in each for each in problems_of(checked.verdict)
+    )

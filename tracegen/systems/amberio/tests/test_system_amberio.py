@@ -14,14 +14,14 @@ from tracegen.systems.run import Settings, run_system
 def test_amberio_is_accepted_under_kills_and_partitions(tmp_path: Path) -> None:
     settings = Settings(faults=("kill", "partition"), seconds=0, fault_s=0.5, rate_per_s=50)
     verdict = run_system(load("amberio"), settings, RunPaths(tmp_path))
-    assert (verdict.status, verdict.traces) == ("accepted", "accepted"), verdict
+    assert (verdict.status, verdict.check("trace").status) == ("accepted", "accepted"), verdict
 
 
 @pytest.mark.deep
 def test_a_mutant_that_these_clients_cannot_see_is_refused_by_its_traces(tmp_path: Path) -> None:
     system = load("amberio", {"mutant": "generation-skips"})
     verdict = run_system(system, Settings(faults=("pause",), seconds=3, fault_s=0.3, rate_per_s=50), RunPaths(tmp_path))
-    assert [anomaly.name for anomaly in verdict.anomalies] == ["refused-trace"], verdict
+    assert verdict.refused_by == ("trace",), verdict
 
 
 def test_the_number_of_nodes_is_an_option() -> None:

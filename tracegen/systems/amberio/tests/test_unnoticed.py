@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core.history import Operation
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
 from tracegen.search.swarm.hunt import hunt
@@ -17,9 +17,9 @@ pytestmark = pytest.mark.gate
 SECOND_US = 1_000_000
 
 
-def put(node: str, takes_s: float | None, status: int = 201, tried: tuple[str, ...] = ()) -> Operation:
+def put(node: str, takes_s: float | None, status: int = 201, tried: tuple[str, ...] = ()) -> ObjectOperation:
     """A put that begins at second 2."""
-    return Operation(
+    return ObjectOperation(
         client="c",
         op=1,
         kind="put",

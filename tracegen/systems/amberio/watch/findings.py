@@ -4,18 +4,12 @@ An honest cluster must give no finding with any seed. TLC judges all runs with f
 """
 
 from dataclasses import dataclass
-from functools import cache
-from typing import Literal
+from typing import Literal, get_args
 
-from checker.history import amberio
-from checker.resources import spec_file
-from checker.run_file import read_run_file
-from checker.trace import manifest
-from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.report import RunReport
-from tracegen.systems.amberio.watch import events, guards, register, stripes
-from tracegen.systems.amberio.watch.reached import Reached, reached_in
+from tracegen.systems.amberio.watch.check import check_run
+from tracegen.systems.amberio.watch.reached import Reached
 
 By = Literal["trace", "history", "run"]
 
@@ -56,33 +50,10 @@ class Findings:
 
 def look(run_paths: RunPaths, report: RunReport) -> Findings:
     """Check a completed run."""
-    found, count, tuples = _in_traces(run_paths)
-    faults = amberio.check(run_paths.root, _answers(report.manifest), about=read_run_file(run_paths.root))
-    found += [Finding("history", fault.key, fault.rule, fault.text) for fault in faults]
-    found += [Finding("run", "", "problem", problem) for problem in report.problems]
-    return Findings(tuple(found), count, tuples)
-
-
-@cache
-def _answers(name: str) -> manifest.Answers | None:
-    return manifest.read(spec_file(name)).answers
-
-
-def _in_traces(run_paths: RunPaths) -> tuple[list[Finding], int, frozenset[Reached]]:
-    try:
-        files = events.load(run_paths.traces)
-        violations = register.judge(files)
-    except HarnessError as error:
-        # traces that cannot be read or ordered prove nothing, so they count against the run
-        return [Finding("trace", "", "order", str(error))], 0, frozenset()
-    count = sum(map(len, files.values()))
-    found = [Finding("trace", each.key, each.rule, str(each), each.position) for each in violations]
-    found += [
-        Finding("trace", event.stripe, guard, f"{type(event).__name__} {event.id} of {event.stripe}: not {guard}")
-        for event, guard in stripes.judge(files)
-    ]
-    found += [
-        Finding("trace", event.path, guard, f"Guard {event.id} of {event.path} does not follow {guard}")
-        for event, guard in guards.judge(files)
-    ]
-    return found, count, reached_in(files)
+    verdict, reached = check_run(run_paths)
+    found = (
+        Finding(by, each.key, each.name, each.explanation, each.event.position if each.event else 0)
+        for by in get_args(By)
+        for each in verdict.check(by).anomalies
+    )
+    return Findings(tuple(found), verdict.events, reached)

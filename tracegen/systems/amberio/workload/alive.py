@@ -9,9 +9,10 @@ import itertools
 from collections.abc import Callable
 from typing import Final
 
+from checker.history.amberio.operations import ObjectOperation
+from checker.operations import Outcome
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Operation, Outcome
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.bodies import body
@@ -102,7 +103,7 @@ async def _put(shared: Shared, node: str, connection: Connection, path: str, num
     if outcome != "unknown":
         shared.window.settle(path)
     shared.recorder.record(
-        Operation(
+        ObjectOperation(
             client=client,
             op=number,
             kind="put",

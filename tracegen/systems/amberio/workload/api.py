@@ -2,9 +2,9 @@
 
 from typing import Protocol
 
+from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.core.errors import importing
-from tracegen.core.history import Kind
 from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.native import Native
@@ -21,10 +21,10 @@ class Api(Protocol):
     - `is_id_traced`: do the nodes' traces have write ids as clients send them?
     """
 
-    delete_kind: Kind
+    delete_kind: OperationKind
     is_versioned: bool
     is_id_traced: bool
-    lists: tuple[Kind, ...]
+    lists: tuple[OperationKind, ...]
 
     async def begin(self, cluster: Cluster) -> None:
         """Create what the load needs before any key is written."""

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.core.history import Kind
+from checker.history.amberio.operations import OperationKind
 from tracegen.systems.amberio.workload.shapes import NULL_VERSION, UNCONDITIONAL, Condition
 
 LIST_LIMIT: Final = 1000
@@ -36,7 +36,7 @@ class Write:
     """
 
     op: int
-    kind: Kind
+    kind: OperationKind
     path: str
     write_id: str
     body: bytes
@@ -70,7 +70,7 @@ class Read:
 
     client: str
     op: int
-    kind: Kind
+    kind: OperationKind
     path: str
     node: str
     deadline_s: float

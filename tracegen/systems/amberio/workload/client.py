@@ -8,9 +8,11 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
 
+from checker.history.amberio.operations import OperationKind
+from checker.operations import Outcome
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Kind, Outcome, Recorder
+from tracegen.core.history import Recorder
 from tracegen.core.scenario import Workload
 from tracegen.systems.amberio.operations import CONDITION_OF, LISTS
 from tracegen.systems.amberio.workload.api import Api
@@ -122,7 +124,7 @@ class Client:
             await self._write(self._new_write(intention), intention)
 
     def _list(self, intention: Intention) -> Read:
-        kind: Kind = "list_versions" if intention.kind == "list_versions" else "list"
+        kind: OperationKind = "list_versions" if intention.kind == "list_versions" else "list"
         read = Read(self._name, self._count, kind, self._shared.prefix, "", self._shared.workload.deadline_s)
         if intention.listed:
             return replace(read, path=intention.path, page=intention.listed.page)
@@ -177,7 +179,7 @@ class Client:
     def _new_write(self, intention: Intention) -> Write:
         path = intention.path
         word = intention.kind.partition("_")[0]
-        kind: Kind = "put"
+        kind: OperationKind = "put"
         match word:
             case "tag" | "copy":
                 kind = word

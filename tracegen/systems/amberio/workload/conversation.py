@@ -15,9 +15,9 @@ from urllib.parse import quote
 
 import msgspec
 
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Operation
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting
@@ -159,7 +159,7 @@ async def _put_version(shared: Shared, connection: Connection, node: str, path: 
         raise _NoResponse
     finally:
         shared.recorder.record(
-            Operation(
+            ObjectOperation(
                 client=client,
                 op=1,
                 kind="put",

@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
+from checker.history.amberio.operations import ObjectOperation
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Operation
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.shapes import content_type
@@ -42,7 +42,7 @@ def existing(shared: Shared, count: int) -> list[Existing]:
         sha256 = hashlib.sha256(content).hexdigest()
         etag = hashlib.md5(content, usedforsecurity=False).hexdigest()
         shared.recorder.record(
-            Operation(
+            ObjectOperation(
                 client=BEFORE,
                 op=number,
                 kind="put",

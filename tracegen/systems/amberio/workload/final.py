@@ -10,9 +10,9 @@ import itertools
 from collections.abc import Sequence
 from typing import Final
 
+from checker.history.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.reads import execute
@@ -44,7 +44,7 @@ async def _read_from(node: str, shared: Shared) -> str | None:
     clock = asyncio.get_running_loop().time
     numbers = itertools.count(1)
 
-    async def answer(kind: Kind, path: str, version: Version | None = None) -> Result:
+    async def answer(kind: OperationKind, path: str, version: Version | None = None) -> Result:
         end_s = clock() + TIMEOUT_S
         while True:
             client, deadline_s = final_reader(node), shared.workload.deadline_s

@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
-from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.shapes import (
     Result,
@@ -47,10 +47,10 @@ class _Listing(msgspec.Struct):
 class Native:
     """See `api.Api`. `is_beside_s3`: S3 clients use the same keys, and media types follow their rule."""
 
-    delete_kind: Kind = "delete"
+    delete_kind: OperationKind = "delete"
     is_versioned = False
     is_id_traced = True
-    lists: tuple[Kind, ...] = ("list",)
+    lists: tuple[OperationKind, ...] = ("list",)
 
     def __init__(self, is_beside_s3: bool = False) -> None:
         self._is_beside_s3 = is_beside_s3

@@ -1,8 +1,10 @@
 """Carries out and records one read, of a client or among the final reads."""
 
+from checker.history.amberio.operations import ObjectOperation
+from checker.operations import Outcome
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Operation, Outcome, Recorder
+from tracegen.core.history import Recorder
 from tracegen.systems.amberio.operations import LISTS
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Read
@@ -21,7 +23,7 @@ async def execute(read: Read, api: Api, connection: Connection, recorder: Record
         result = None
     outcome: Outcome = "ok" if result is not None and result.outcome == "ok" else "failed"
     recorder.record(
-        Operation(
+        ObjectOperation(
             client=read.client,
             op=read.op,
             request=named.id,

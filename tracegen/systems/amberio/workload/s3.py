@@ -12,9 +12,9 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
+from checker.history.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version, Write
 from tracegen.systems.amberio.workload.parts import cut
 from tracegen.systems.amberio.workload.shapes import (
@@ -56,9 +56,9 @@ class S3:
         self._bucket = bucket
         self._versioning = versioning
         self._sizes = Sizes()
-        self.delete_kind: Kind = "delete" if versioning == "off" else "mark"
+        self.delete_kind: OperationKind = "delete" if versioning == "off" else "mark"
         self.is_versioned = versioning == "suspended"
-        self.lists: tuple[Kind, ...] = ("list",) if versioning == "off" else ("list", "list_versions")
+        self.lists: tuple[OperationKind, ...] = ("list",) if versioning == "off" else ("list", "list_versions")
 
     async def begin(self, cluster: Cluster) -> None:
         """Create the bucket. Its versioning is still the opposite of what the scenario wants, if it wants any.

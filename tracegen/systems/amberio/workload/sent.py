@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.core.history import Operation, Outcome
+from checker.history.amberio.operations import ObjectOperation
+from checker.operations import Outcome
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.named import request_id
@@ -35,11 +36,11 @@ class SentWrite:
 
     def operation(
         self, client: str, op: int, write_id: str, invoke_us: int, return_us: int | None, api: Api
-    ) -> Operation:
+    ) -> ObjectOperation:
         """The line in the history; `write_id` is the id of the write that had this effect."""
         write, response, known = self.write, self.answer, self.known
         named = write.version or write.source_version
-        return Operation(
+        return ObjectOperation(
             client=client,
             op=op,
             request=request_id(client, op),

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from checker.history.amberio.operations import ListedVersion
+from checker.operations import Outcome
 from tracegen.core.cluster import Response
-from tracegen.core.history import ListedVersion, Outcome
 
 OUTCOME: Final = b"x-amberio-outcome"
 CONTENT_RANGE: Final = re.compile(r"bytes (\d+)-(\d+)/(\d+)")

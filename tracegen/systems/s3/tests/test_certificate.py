@@ -14,16 +14,17 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
-from checker.history import find_model, judge, read_history
-from checker.history.s3.calls import Call, as_call
+from checker.history import check_history, find_model, read_history
+from checker.history.s3.calls import Call
 from checker.history.s3.promises import PROMISES
 from checker.history.s3.replay import replay
 from checker.tla import tlc
+from checker.verdict import Verdict
 from tracegen.cli.main import app
 from tracegen.systems.s3 import breaking, cleaning, connection, session
+from tracegen.systems.s3.profiles import PROFILES
 from tracegen.systems.s3.tests.small_s3 import Message, Response, Version, error
 from tracegen.systems.s3.tests.small_s3_server import Server, serving
-from tracegen.systems.s3.verdict import Certificate
 
 pytestmark = pytest.mark.gate
 
@@ -79,56 +80,61 @@ def run(*options: str) -> Result:
     return CliRunner().invoke(app, arguments, env=KEYS, catch_exceptions=False)
 
 
-def certified(*options: str) -> Certificate:
+def certified(*options: str) -> Verdict:
     result = run("--json", *options)
     assert result.stdout, result.stderr
-    certificate = msgspec.json.decode(result.stdout, type=Certificate)
-    assert result.exit_code == bool(certificate.broken), certificate.left_behind
-    return certificate
+    verdict = msgspec.json.decode(result.stdout, type=Verdict)
+    assert result.exit_code == bool(verdict.refused_by), verdict.reasons
+    return verdict
 
 
-def certify(server: Server, *options: str) -> Certificate:
+def certify(server: Server, *options: str) -> Verdict:
     return certified("--endpoint", server.url, *options)
 
 
-def not_held(certificate: Certificate) -> dict[str, str]:
-    return {name: each.verdict for name, each in certificate.promises.items() if each.verdict != "held"}
+def not_held(verdict: Verdict) -> dict[str, str]:
+    return {name: result_of(verdict, name) for name in PROMISES if verdict.check(name).status != "accepted"}
+
+
+def result_of(verdict: Verdict, promise: str) -> str:
+    check = verdict.check(promise)
+    return check.reasons[0].partition(":")[0] if check.reasons else check.status
 
 
 def test_a_correct_store_keeps_every_promise_and_tlc_agrees() -> None:
     with serving() as server:
-        certificate = certify(server, "--tlc", "--operations", "600")
+        verdict = certify(server, "--tlc", "--operations", "600")
     assert server.bucket.is_empty
-    assert not_held(certificate) == {"durable-writes": "not observable"}
-    assert {fit.verdict for fit in certificate.profiles.values()} == {"safe"}
-    assert certificate.replay is not None and certificate.replay.accepted > 15
-    assert (certificate.replay.refused, certificate.replay.skipped) == (0, 0)
-    assert judge(find_model("s3"), read_history(Path(certificate.run)), 600).status == "accepted"
+    assert not_held(verdict) == {"durable-writes": "not observable"}
+    assert {verdict.check(name).status for name in PROFILES} == {"accepted"}
+    assert verdict.check("tlc-replay").observations > 15
+    assert set(verdict.check("tlc-replay").keys.values()) == {"accepted"}
+    assert check_history(find_model("s3"), read_history(Path(verdict.run)), 600).status == "accepted"
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("clients", "operations"), [("2", "200"), ("200", "5001")])
 def test_few_or_many_clients_observe_every_promise(clients: str, operations: str) -> None:
     with serving() as server:
-        certificate = certify(server, "--clients", clients, "--operations", operations)
-    assert not_held(certificate) == {"durable-writes": "not observable"}
+        verdict = certify(server, "--clients", clients, "--operations", operations)
+    assert not_held(verdict) == {"durable-writes": "not observable"}
 
 
 def test_two_addresses_that_do_not_share_their_writes_are_found_out() -> None:
     with serving() as one, serving() as other:
-        certificate = certify(one, "--endpoint", other.url, "--bucket", "b")
-    assert {"read-after-write", "list-after-write", "one-creator"} <= certificate.broken.keys()
+        verdict = certify(one, "--endpoint", other.url, "--bucket", "b")
+    assert {"read-after-write", "list-after-write", "one-creator"} <= set(verdict.refused_by)
 
 
 def witnessed_history(flaw: str) -> list[Call]:
     """Certify a flawed store, and return the calls of the folder that shows the flaw."""
     with serving(flaw) as server:
-        certificate = certify(server)
-    assert certificate.broken.keys() - (CONSEQUENCES.get(flaw, set()) - {flaw}) == {flaw}
-    assert 1 <= len(certificate.promises[flaw].witness) <= 4, flaw
+        verdict = certify(server)
+    assert set(verdict.refused_by) - (CONSEQUENCES.get(flaw, set()) - {flaw}) == {flaw}
+    assert 1 <= len(verdict.check(flaw).anomalies[0].witness) <= 4, flaw
     assert server.bucket.is_empty, flaw
-    calls = [as_call(operation) for operation in read_history(Path(certificate.run)).operations]
-    return [call for call in calls if call.folder == calls[certificate.promises[flaw].witness[0].id].folder]
+    calls = [Call.of(operation) for operation in read_history(Path(verdict.run)).operations]
+    return [call for call in calls if call.folder == Call.of(verdict.check(flaw).anomalies[0].witness[0]).folder]
 
 
 @pytest.mark.parametrize("flaw", QUICK)
@@ -149,10 +155,10 @@ def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
 def test_a_kill_shows_whether_writes_are_durable(flaw: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(breaking, "FAULT_S", 0.3)
     Path("small.py").write_text(PLUGIN)
-    certificate = certified("--break", "small.py", "--set", f"flaw={flaw}")
-    assert "kill" in certificate.faults
-    assert certificate.promises["durable-writes"].verdict == ("broken" if flaw else "held")
-    assert bool(certificate.broken) == bool(flaw)
+    verdict = certified("--break", "small.py", "--set", f"flaw={flaw}")
+    assert "kill" in {fault.kind or fault.name for fault in read_history(Path(verdict.run)).faults}
+    assert result_of(verdict, "durable-writes") == ("refused" if flaw else "accepted")
+    assert bool(verdict.refused_by) == bool(flaw)
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 8))])
@@ -161,9 +167,9 @@ def test_lost_late_and_throttled_requests_accuse_nobody_and_leave_nothing_behind
     with serving() as server:
         server.bucket.is_versioned = seed % 2 == 0
         server.trouble = lambda number, _: draw.choice(OUTAGES) if number > 1 and draw.random() < 0.1 else None
-        certificate = certify(server, "--bucket", "b", "--operations", "700", "--tlc" if seed == 2 else "--no-tlc")
-    assert certificate.broken == {} and certificate.unanswered > 30
-    assert certificate.replay is None or certificate.replay.refused == 0
+        verdict = certify(server, "--bucket", "b", "--operations", "700", "--tlc" if seed == 2 else "--no-tlc")
+    assert verdict.refused_by == () and int(verdict.about["unanswered"]) > 30
+    assert verdict.check("tlc-replay").status != "refused"
     assert server.bucket.is_empty
 
 
@@ -171,7 +177,7 @@ def test_a_proxy_that_sends_its_own_errors_accuses_nobody() -> None:
     pages = [Response(404, b"<html>no backend</html>"), error(404, "NoSuchBucket"), error(403, "ExpiredToken")]
     with serving() as server:
         server.trouble = lambda number, _: pages[number % 3] if number % 7 == 0 and number < 180 else None
-        assert certify(server).broken == {}
+        assert certify(server).refused_by == ()
 
 
 @pytest.mark.parametrize(("outage_s", "why"), [(0, "has failed every request"), (600, "requests failed")])
@@ -205,10 +211,10 @@ def test_a_given_bucket_keeps_its_objects_and_its_settings_even_if_lists_ignore_
     with serving() as server:
         server.bucket.versions["precious"] = [Version(b"x")]
         server.trouble = lambda _, message: message.query.update(prefix="")
-        certificate = certify(server, "--bucket", "b")
+        verdict = certify(server, "--bucket", "b")
     assert [key for key, versions in server.bucket.versions.items() if versions] == ["precious"]
     assert not server.bucket.is_versioned
-    assert certificate.promises["version-order"].verdict == "not observable"
+    assert result_of(verdict, "version-order") == "not observable"
 
 
 def test_the_clean_up_follows_no_listed_key_out_of_its_prefix_and_no_endless_list() -> None:
@@ -241,7 +247,7 @@ def test_a_store_cannot_put_markup_or_shell_lines_into_the_report() -> None:
     with serving() as server:
         hostile = Response(412, b"<Error><Code>&lt;script>&#13;reboot&#10;reboot</Code></Error>")
         server.trouble = lambda _, message: hostile if "if-match" in message.headers else None
-        page = Path(certify(server).run, "certificate.html").read_text()  # like a browser, it reads CR as a newline
+        page = Path(certify(server).run, "report.html").read_text()  # like a browser, it reads CR as a newline
     assert "reboot" in page and "\nreboot" not in page and "<script>" not in page
 
 
@@ -262,24 +268,24 @@ def test_conditions_that_are_not_offered_fail_only_the_applications_that_need_th
 
     with serving() as server:
         server.trouble = unsupported
-        certificate = certify(server)
+        verdict = certify(server)
         assert run("--endpoint", server.url, "--for", "slatedb").exit_code == 1
-    assert certificate.broken == {} and certificate.promises["one-creator"].verdict == "not offered"
-    assert certificate.exit_code("thanos") == 0
+        assert run("--endpoint", server.url, "--for", "thanos").exit_code == 0
+    assert verdict.refused_by == () and result_of(verdict, "one-creator") == "not offered"
 
 
 def test_the_reports_and_the_kept_history_show_the_flaw_and_the_curl_lines_repeat_it() -> None:
     if subprocess.run([ROOT / "ci" / "debian-packages", "curl"]).returncode:
         pytest.skip("curl is not installed")
     with serving("exact-ranges") as server:
-        certificate = certify(server, "--junit", "junit.xml")
+        verdict = certify(server, "--junit", "junit.xml")
         (script,) = (failure.text or "" for failure in ElementTree.parse("junit.xml").iter("failure"))
         shell = subprocess.run(["bash", "-c", script], env={**KEYS, "PATH": os.environ["PATH"]}, capture_output=True)
     assert "range: bytes=0-49" in script and b"content-range: bytes 0-50/" in shell.stdout
-    directory = Path(certificate.run)
-    assert 'id="exact-ranges"' in (directory / "certificate.html").read_text()
+    directory = Path(verdict.run)
+    assert 'id="exact-ranges"' in (directory / "report.html").read_text()
     assert not any(KEYS["AWS_SECRET_ACCESS_KEY"] in file.read_text() for file in directory.iterdir())
-    assert list(judge(find_model("s3"), read_history(directory), 600).anomaly_counts) == ["exact-ranges"]
+    assert list(check_history(find_model("s3"), read_history(directory), 600).anomaly_counts) == ["exact-ranges"]
 
 
 @pytest.mark.parametrize(
@@ -301,8 +307,7 @@ def test_a_mistake_is_reported_with_what_to_do(options: str, expected: str) -> N
     assert result.exit_code == 2 and expected in result.stderr
 
 
-def test_the_manual_has_every_promise_and_every_field_of_the_json() -> None:
+def test_the_manual_has_every_promise() -> None:
     manual = (ROOT / "docs/verify/s3-conformance.md").read_text()
     rows = re.findall(r"^\| `([a-z0-9-]+)` \| ([A-Z][^|]*\.) \|$", manual, re.MULTILINE)
     assert rows == [(name, promise.statement) for name, promise in PROMISES.items()]
-    assert [name for name in Certificate.__struct_fields__ if f"`{name}`" not in manual] == []

@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from checker.history.s3.findings import Findings
-from checker.history.s3.judge import judge_calls
+from checker.history.s3.model import check_calls
 from tracegen.systems.s3 import connection, probes
 from tracegen.systems.s3.session import Session, Target
 from tracegen.systems.s3.tests.small_s3 import Bucket, Message, Response
@@ -88,7 +88,7 @@ def broken_promises(probe: Probe, handle: Bug) -> set[str]:
         session = Session(Target((server.url,), "b"), clients=2)
         asyncio.run(send(session))
     findings = Findings()
-    judge_calls(session.calls, findings)
+    check_calls(session.calls, findings)
     return set(findings.smallest)
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.support import read_fields
 from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
@@ -32,7 +33,7 @@ def of_every_kind(seed: int, root: Path) -> RunPaths:
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 3, 4))])
 def test_a_write_that_was_not_sent_is_in_no_trace(seed: int, tmp_path: Path) -> None:
     run_paths = of_every_kind(seed, tmp_path)
-    history = [json.loads(line) for line in run_paths.history.read_text().splitlines()]
+    history = read_fields(run_paths.root)
     seen = {
         json.loads(line).get("write_id")
         for file in run_paths.traces.iterdir()

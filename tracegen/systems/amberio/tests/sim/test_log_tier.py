@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from checker.tests.support import refusals_of
 from checker.verify import Options, verify
 from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
@@ -36,7 +37,7 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     assert outcome == simulate(5, other)
     assert (one.root / "log.ndjson").read_bytes() == (other.root / "log.ndjson").read_bytes()
     verdict = verify(one.root, Options(jvms=1))
-    assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
+    assert (outcome.found, verdict.status, verdict.replay.never_taken) == ([], "accepted", []), verdict
 
 
 @pytest.mark.deep
@@ -44,7 +45,7 @@ def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Pat
     arguments = ["log-tier", "--mutant=no-term", f"--runs={tmp_path}"]
     assert CliRunner().invoke(app, arguments).exit_code == 0
     (kept,) = tmp_path.iterdir()
-    assert ".term <= t" in verify(kept, Options(jvms=1)).refused[0].text
+    assert ".term <= t" in refusals_of(verify(kept, Options(jvms=1)))[0].explanation
 
 
 @pytest.mark.deep
@@ -52,7 +53,7 @@ def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Pat
 def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
     (tmp_path / "recovery.ndjson").write_bytes(call_with([MUTANTS[name] for name in mutants], trace_recoveries, 2))
     verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
-    assert verdict.status == status and (mutants or not verdict.never_taken), verdict
+    assert verdict.status == status and (mutants or not verdict.replay.never_taken), verdict
 
 
 @pytest.mark.sampled(1)

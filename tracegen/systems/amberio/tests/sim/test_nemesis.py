@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from checker.tests.support import read_fields
 from tracegen.backends.archive.shape import ArchiveShape
 from tracegen.backends.choice import check_backend
 from tracegen.backends.disk.power import NEMESES as POWERED
@@ -61,7 +62,7 @@ def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: 
     assert report.inadequate == [] and report.problems == []
     (struck,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
     took_us: dict[str, list[int]] = {"put": [], "get": []}
-    for each in map(json.loads, (tmp_path / "run" / "history.ndjson").read_text().splitlines()):
+    for each in read_fields(tmp_path / "run"):
         is_during = struck["start_us"] + 1e5 < each["invoke_us"] and (each["return_us"] or 0) < struck["end_us"]
         if is_during and each["outcome"] == "ok" and each["kind"] in took_us:
             took_us[each["kind"]].append(each["return_us"] - each["invoke_us"])
@@ -187,7 +188,7 @@ def test_an_outage_of_the_archive_costs_no_write_back_a_failure(tmp_path: Path) 
     load = replace(SLOWER, mix={"put": 10, "get": 10})
     report = simulate(replace(archive_scenario("write_back", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.operations["unknown"] == 0
-    writes = [json.loads(line) for line in (tmp_path / "run" / "history.ndjson").read_text().splitlines()]
+    writes = read_fields(tmp_path / "run")
     refused = {each["status"] for each in writes if each["outcome"] == "failed"}
     assert refused <= {409}, "only what is sent under the id of another write is refused"
 
@@ -197,7 +198,7 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
     load = replace(SLOWER, mix={"put": 10, "get": 10})
     simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     (struck,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
-    writes = [json.loads(line) for line in (tmp_path / "run" / "history.ndjson").read_text().splitlines()]
+    writes = read_fields(tmp_path / "run")
     during = [
         each
         for each in writes

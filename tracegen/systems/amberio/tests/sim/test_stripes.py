@@ -32,12 +32,12 @@ def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_p
     outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
     verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
     assert verdict.status == "refused"
-    assert any(guard in each.text + each.of for each in verdict.refused[0].conjuncts if each.holds is False)
+    assert any(guard in each.text + each.of for each in verdict.refused_events[0].conjuncts if each.holds is False)
 
 
 @pytest.mark.deep
 def test_tlc_accepts_an_honest_run_that_takes_every_action(tmp_path: Path) -> None:
     outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("stripes-moved"))
     verdict = verify(Path(outcome.kept), Options())
-    assert (verdict.status, verdict.spec) == ("accepted", "membership and striping")
-    assert [action for action in verdict.never_taken if "Shard" in action or "Stripe" in action] == []
+    assert (verdict.status, verdict.replay.spec) == ("accepted", "membership and striping")
+    assert [action for action in verdict.replay.never_taken if "Shard" in action or "Stripe" in action] == []

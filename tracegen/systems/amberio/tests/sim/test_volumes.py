@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from checker.tests.support import refusals_of
 from checker.verify import Options, verify
 from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
@@ -24,7 +25,7 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     outcome = simulate_volume(3, one)
     assert outcome == simulate_volume(3, other) and one.history.read_bytes() == other.history.read_bytes()
     verdict = verify(one.root, Options(jvms=1))
-    assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
+    assert (outcome.found, verdict.status, verdict.replay.never_taken) == ([], "accepted", []), verdict
 
 
 @pytest.mark.deep
@@ -32,7 +33,7 @@ def test_tlc_refuses_the_trace_of_a_flush_that_does_nothing(tmp_path: Path) -> N
     assert CliRunner().invoke(app, ["volumes", "--mutant=flush-does-nothing", f"--runs={tmp_path}"]).exit_code == 0
     (kept,) = tmp_path.iterdir()
     verdict = verify(kept, Options(jvms=1))
-    assert verdict.history and "request[r].needs <= n" in verdict.refused[0].text
+    assert verdict.check("history").anomalies and "request[r].needs <= n" in refusals_of(verdict)[0].explanation
 
 
 @pytest.mark.sampled(1)

@@ -3,12 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import ClassVar, Final, get_args
 
-import msgspec
-
 from checker.errors import CannotCheck
-from checker.history.history import Operation
 from checker.history.model import Model, Signature
-from checker.history.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, Call, as_call, grouped
+from checker.history.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, Call, grouped
 from checker.history.s3.contents import check_contents
 from checker.history.s3.findings import Findings
 from checker.history.s3.freshness import check_freshness, condition_promise
@@ -17,7 +14,8 @@ from checker.history.s3.listings import check_listings
 from checker.history.s3.order import STATES_MAX
 from checker.history.s3.uploads import check_uploads
 from checker.history.s3.versions import check_versions
-from checker.history.verdict import Anomaly
+from checker.operations import Operation
+from checker.verdict import Anomaly
 
 ROUNDS: Final = (500, STATES_MAX)
 """The states that each search may visit. What the first round finds is out before hard keys use up the deadline."""
@@ -44,7 +42,7 @@ def folders_of(calls: Sequence[Call]) -> dict[str, list[Call]]:
     return grouped(sorted(calls, key=lambda call: call.invoke_us), lambda call: call.folder)
 
 
-def judge_calls(calls: Sequence[Call], findings: Findings, states_max: int = STATES_MAX) -> None:
+def check_calls(calls: Sequence[Call], findings: Findings, states_max: int = STATES_MAX) -> None:
     """Add to the findings what these calls show. They must be all the calls of their folders. Raises CannotCheck."""
     for own in folders_of(calls).values():
         keys = key_histories(own)
@@ -85,7 +83,7 @@ class S3Bucket(Model):
         reported: set[str] = set()
         for states_max in ROUNDS:
             findings = Findings()
-            judge_calls(calls, findings, states_max)
+            check_calls(calls, findings, states_max)
             for promise, violation in findings.smallest.items():
                 if promise not in reported:
                     yield Anomaly(promise, violation.reason, tuple(by_id[call.id] for call in violation.calls))
@@ -94,15 +92,15 @@ class S3Bucket(Model):
                 return
         raise CannotCheck("; ".join(findings.undecided.values()))
 
+    def describe(self, operation: Operation) -> str:
+        return str(Call.of(operation))
+
     def is_evidence(self, operation: Operation) -> bool:
-        return operation.function in READS or (operation.function in LISTS and bool(as_call(operation).reply.entries))
+        return operation.function in READS or (operation.function in LISTS and bool(Call.of(operation).reply.entries))
 
 
 def _checked_call(operation: Operation) -> Call:
-    try:
-        call = as_call(operation)
-    except msgspec.ValidationError as error:
-        raise CannotCheck(f"operation {operation.id}: {error}; see checker/history/s3/calls.py") from None
+    call = Call.of(operation)
     if sum(piece.size_bytes for piece in call.request.body) > PIECE_BYTES_MAX:
         raise CannotCheck(f"operation {operation.id}: its body has more than {PIECE_BYTES_MAX:,} bytes")
     return call

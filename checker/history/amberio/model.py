@@ -1,0 +1,242 @@
+"""The model `generations`: it applies the rules of this package to a history, and to the other records of its run."""
+
+from bisect import bisect_left, bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from types import MappingProxyType
+from typing import Final
+
+from msgspec import field
+
+from checker.history.amberio import (
+    archive,
+    clients,
+    lists,
+    makers,
+    pages,
+    preconditions,
+    requests,
+    scans,
+    served,
+    versions,
+)
+from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio.forgetting import NOTHING, Forgotten, forgotten, understood
+from checker.history.amberio.generations import Known
+from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.history.amberio.order import Order
+from checker.history.amberio.rewrites import rewrites
+from checker.history.amberio.traced import Served
+from checker.history.blocks import Guarantee
+from checker.history.model import Model, TracedRun
+from checker.operations import HISTORY_FILE, Operation
+from checker.run_file import RunFile, unstopped
+from checker.trace.manifest import Answers
+from checker.verdict import HISTORY, Anomaly, Check, run_check
+
+ANOMALIES_PER_PATH_MAX: Final = 8
+LIST_PAGE: Final = 1000
+"""A list of this length may have ended before the last path."""
+VOLUME_GUARANTEES: Final = frozenset(Guarantee) - {Guarantee.WRITE_THROUGH}
+"""What Amberio's block volumes guarantee by every protocol: the model `volume`."""
+
+
+class ClusterRunFile(RunFile, frozen=True):
+    """What else run.json says of a run of Amberio.
+
+    `clients` has the number of each client's last operation. `final_readers` are the clients that read when all faults
+    were healed, each request until it succeeded. With `archive`, the run has a record of the writes that arrived there.
+    """
+
+    replication: dict[str, int] = field(default_factory=dict)
+    clients: dict[str, int] = field(default_factory=dict)
+    final_readers: list[str] = field(default_factory=list)
+    archive: ArchiveKeys | None = None
+
+
+class Generations(Model):
+    """Only the traces show which tombstones were collected and what nodes rewrote: `check` assumes that none were."""
+
+    name = "generations"
+    promise = "Each object of a bucket is linearizable, with its conditions, versions, copies and lists."
+    per_key = False
+    uses_traces = True
+
+    def check(self, operations: Sequence[Operation]) -> list[Anomaly]:
+        decoded = [ObjectOperation.of(each) for each in operations]
+        return clients.check(decoded) + check_operations(decoded)
+
+    def check_run(self, run: TracedRun) -> list[Check]:
+        operations, answers = read_operations(run.directory), run.manifest.answers
+        about = ClusterRunFile.read(run.directory)
+        problems = list(_miscounted(about, operations))
+        problems += _unread(about, operations)
+        problems += unstopped(about, run.traces)
+        notes = list(limitations(operations, answers))
+        if about.archive is not None:
+            problems += archive.check(run.directory, about.archive)
+        elif "Ship" in {run.traces.kinds[number] for number in set(run.traces.kind)}:
+            notes.append("run.json names no record of the archive, so what nodes sent there was not checked")
+        history = Check(
+            HISTORY,
+            find_anomalies(run.directory, answers, operations),
+            promise=self.promise,
+            observations=sum(each.outcome == "ok" for each in operations),
+            notes=notes,
+            model=self.name,
+            outcomes=dict(Counter[str](each.outcome for each in operations)),
+        )
+        return [history, run_check(problem for problem in problems if problem not in about.problems)]
+
+    def describe(self, operation: Operation) -> str:
+        return str(ObjectOperation.of(operation))
+
+
+def find_anomalies(
+    run: Path, answers: Answers | None = None, operations: Sequence[ObjectOperation] | None = None
+) -> list[Anomaly]:
+    """Check a run's history, or its operations if they have already been read. Raises CannotCheck.
+
+    If the result is empty, every path is linearizable and, with `answers`, the traces account for every answer.
+    """
+    operations = read_operations(run) if operations is None else operations
+    if answers is None:
+        return clients.check(operations) + check_operations(operations, forgotten(run))
+    # first, so that the memory for every step of a node is free again for the rest
+    scanned = [] if answers.scans is None else list(scans.check(run, answers.scans, answers.list, answers.internal))
+    traced, about = Served(run, answers), ClusterRunFile.read(run)
+    anomalies = clients.check(operations)
+    anomalies += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
+    if answers.scans is not None:
+        anomalies += pages.check_sources(traced)
+    anomalies += scanned + served.check(traced, operations, answers)
+    return [*anomalies, *requests.check(traced, operations, answers, about.archive), *_check_replication(traced, about)]
+
+
+def _check_replication(traced: Served, about: ClusterRunFile) -> Iterator[Anomaly]:
+    """A replay takes these numbers from the traces. They may change during a run, so one read with them is enough."""
+    factor, needed = about.replication.get("factor"), about.replication.get("min_write_replicas")
+    if about.replication and traced.replication and (factor, needed) not in traced.replication:
+        text = f"run.json has {factor} replicas, of which a write needs {needed}, but the traces have other numbers"
+        yield Anomaly("served", text, key="")
+
+
+def limitations(operations: Sequence[ObjectOperation], answers: Answers | None) -> Iterator[str]:
+    """What could not be checked, in words and numbers: an accepted run claims nothing of it."""
+    if not operations:
+        yield "the history is empty, so no answer was checked"
+    unknown = sum(operation.outcome == "unknown" for operation in operations)
+    if unknown:
+        yield f"{unknown:,} operations had no answer, so their results could not be checked"
+    answered = len(operations) - unknown
+    if answers is None:
+        yield f"the manifest has no [answers], so {answered:,} answers were not looked for in the traces"
+        return
+    nameless = sum(operation.outcome != "unknown" and not operation.node for operation in operations)
+    if nameless:
+        yield f"{nameless:,} of {answered:,} answers name no node, so they were not looked for in the traces"
+    errors = sum(each.outcome == "failed" and not served.is_looked_for(each) for each in operations if each.node)
+    if errors:
+        yield f"{errors:,} of {answered:,} answers are errors that need no event, so none was looked for"
+    without_id = sum(operation.is_write and not operation.is_id_traced for operation in operations)
+    if without_id:
+        yield (
+            f"{without_id:,} writes have other ids in the traces, so they were looked for by generation and any "
+            "request id, and the traces were not searched for writes that no client sent"
+        )
+
+
+def check_operations(
+    operations: Iterable[ObjectOperation], forgot: Mapping[str, Forgotten] = MappingProxyType({})
+) -> list[Anomaly]:
+    """Judge operations in any order; `forgot` has the tombstones that were forgotten, by path."""
+    by_path: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
+    with_generations: list[ObjectOperation] = []
+    without: list[ObjectOperation] = []
+    for operation in operations:
+        if operation.kind == "list_versions" or operation.listed is not None:
+            without.append(operation)
+        elif operation.kind == "list":
+            with_generations.append(operation)
+        else:
+            by_path[operation.path].append(operation)
+    copies = [each for own in by_path.values() for each in own if each.kind == "copy" and each.outcome == "ok"]
+    copies = [each for each in copies if each.generation is not None]  # clients.py refuses the others
+    for source in {copy.source for copy in copies if copy.source is not None}:
+        by_path.setdefault(source, [])
+    listed = _by_path(with_generations, by_path)
+    written = frozenset(each.sha256 for own in by_path.values() for each in own if each.kind == "put" and each.sha256)
+    checked = {}
+    for path in sorted(by_path.keys() | listed.keys() | lists.paths_in(without)):
+        own, own_lists, known = by_path.get(path, []), listed.get(path, []), forgot.get(path, NOTHING)
+        if known.tombstones:
+            own, own_lists = understood(own, own_lists, known)
+        checked[path] = _checked(Known(path, own, own_lists, written, known))
+    lists.check(checked, without)
+    lists.check_copies(checked, copies)
+    anomalies: list[Anomaly] = []
+    for order in checked.values():
+        versions.check(order)
+        anomalies += order.known.anomalies[:ANOMALIES_PER_PATH_MAX]
+    return anomalies
+
+
+def _checked(known: Known) -> Order:
+    """Apply the rules that concern a single path and need only its own operations."""
+    makers.settle(known)
+    order = Order(known)
+    order.check()
+    makers.check_unmade(order)
+    preconditions.check(order)
+    return order
+
+
+def _by_path(lists: Sequence[ObjectOperation], written: Iterable[str]) -> dict[str, list[tuple[int, ObjectOperation]]]:
+    """What the lists report for each path: its generation, or 0 if a list should have the path and does not."""
+    paths = sorted(set(written).union(path for each in lists for path, _ in each.paths or ()), key=str.encode)
+    keys = [path.encode() for path in paths]
+    listed: dict[str, list[tuple[int, ObjectOperation]]] = {path: [] for path in paths}
+    for each in lists:
+        if each.outcome != "ok" or each.paths is None:
+            continue
+        there = dict(each.paths)
+        first, end = bisect_left(keys, each.path.encode()), len(paths)
+        if len(each.paths) >= LIST_PAGE:
+            end = bisect_right(keys, each.paths[-1][0].encode())
+        for path in paths[first:end]:
+            if not path.startswith(each.path):
+                break
+            listed[path].append((there.get(path, 0), each))
+    return {path: reports for path, reports in listed.items() if reports}
+
+
+def _miscounted(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> Iterator[str]:
+    """Where the history differs from what was counted while it was recorded."""
+    found = Counter[str](operation.outcome for operation in operations)
+    found["total"] = len(operations)
+    for outcome, count in run.operations.items():
+        if found[outcome] != count:
+            yield (
+                f"run.json counts {count:,} operations ({outcome}), but {HISTORY_FILE} has {found[outcome]:,}: "
+                "they are of two runs, or the history is not whole"
+            )
+    last = {operation.client: operation.op for operation in operations}
+    for client in sorted(run.clients.keys() | last.keys() if run.clients else ()):
+        if run.clients.get(client) != last.get(client):
+            yield (
+                f"by run.json the last operation of {client} was {run.clients.get(client, 'none')}, but "
+                f"{HISTORY_FILE} ends with {last.get(client, 'none')}"
+            )
+
+
+def _unread(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> Iterator[str]:
+    """What cannot be read when nothing is broken is lost."""
+    for client in run.final_readers:
+        last = {(each.kind, each.path, each.of_version): each for each in operations if each.client == client}
+        if not last:
+            yield f"by run.json {client} made final reads, but {HISTORY_FILE} has none"
+        for read in last.values():
+            if read.outcome != "ok":
+                response = read.status or "no answer"
+                yield f"the final {read.kind} of {read.path} failed for good: {read.id} got {response}"
