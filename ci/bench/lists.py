@@ -11,8 +11,7 @@ from statistics import median
 from typing import Any
 
 from ci.bench.growth import fill
-from impl.api.s3.bucket.lists import object_entries
-from impl.api.s3.wire import shapes, xml
+from impl.api.s3.wire.responses import contents_of
 from impl.model import ReplicaSet
 from impl.node.coordinator.lister import Lister, Objects, summarised
 from impl.node.limits import Timing
@@ -57,8 +56,7 @@ async def _cpu_ms(page_after: Page) -> float:
     began_s, after = time.process_time(), None
     for _ in range(KEYS // PAGE):
         page = await page_after("bench/", PAGE, after)
-        entries = object_entries([(each.path[len("bench/") :], each) for each in page.items], None)
-        xml.list_objects_v2(shapes.ListedObjectsV2("bench", "", "", PAGE, entries, [], None, None, None, False))
+        contents_of([(each.path[len("bench/") :], each) for each in page.items], None, None).encode()
         after = page.next_after
-    assert after is None and len(entries) == PAGE
+    assert after is None and len(page.items) == PAGE
     return 1000 * (time.process_time() - began_s)

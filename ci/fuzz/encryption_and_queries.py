@@ -5,7 +5,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from impl.api.s3.wire import properties, sse, xml_structs
+from impl.api.s3.wire import rule_checks, sse, xml
+from impl.api.s3.wire.requests import ServerSideEncryptionConfiguration
 from impl.config.storage import DEFAULT_KEY, EncryptionSettings
 from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.master import configured
@@ -14,7 +15,7 @@ from impl.s3_errors import InvalidQuery
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import Envelope, Method, envelope_of
 from impl.services.encryption.service import key_name
-from impl.services.rules.website import Page
+from impl.services.rules.website import Page, WebsiteConfiguration
 from impl.services.select.execution import run
 from impl.services.select.query import Job, SelectObjectContentRequest
 
@@ -53,8 +54,9 @@ def encryption(fuzzed: bytes) -> None:
     """A bucket's default, an envelope from an archive, or the values of the headers, one a line."""
     text = fuzzed.decode("latin-1")
     if text.startswith("<"):
-        rule = properties.read_encryption(fuzzed)
-        assert properties.read_encryption(properties.write_encryption(rule)) == rule
+        rule = xml.read(fuzzed, ServerSideEncryptionConfiguration).as_rule()
+        shown = xml.write(ServerSideEncryptionConfiguration.of(rule))
+        assert xml.read(shown, ServerSideEncryptionConfiguration).as_rule() == rule
     elif text.startswith("{"):
         with suppress(BadSeal, KeyUnavailable):
             envelope = envelope_of(((ENVELOPE, text),))
@@ -71,7 +73,8 @@ def encryption(fuzzed: bytes) -> None:
 def website(fuzzed: bytes) -> None:
     """A configuration, NUL, and a key."""
     document, _, key = fuzzed.partition(b"\0")
-    if found := properties.read_website(document).redirect(Page("http", "host", key.decode("latin-1")), None):
+    checked = rule_checks.website(xml.read(document, WebsiteConfiguration))
+    if found := checked.redirect(Page("http", "host", key.decode("latin-1")), None):
         assert found[1].isascii() and found[1].isprintable(), "it becomes a header"
 
 
@@ -79,7 +82,7 @@ def query(fuzzed: bytes) -> None:
     """A request or only its SQL, NUL, and an object."""
     asked, _, body = fuzzed.partition(b"\0")
     usual = _QUERY % (b"<JSON/>", b"") if body.startswith(b"{") else _OF_CSV
-    request = xml_structs.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
+    request = xml.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
     if not asked.startswith(b"<"):
         request.expression = asked.decode("latin-1")
     if fault := run(Job(request, len(body)), io.BytesIO(body))[0].fault:

@@ -8,8 +8,8 @@ import msgspec
 from impl.access.policy_conditions import RequestProperties, context
 from impl.api.s3 import policy_parameters
 from impl.api.s3.call import http_time
-from impl.api.s3.object.restores import RestoreRequest
-from impl.api.s3.wire import lock_headers, rule_checks, xml_structs
+from impl.api.s3.wire import lock_headers, rule_checks, xml
+from impl.api.s3.wire.requests import RestoreRequest
 from impl.model import Head
 from impl.protocol.retention import lock_of
 from impl.services.rules.access_logs import BucketLoggingStatus
@@ -79,10 +79,10 @@ def read(fuzzed: bytes) -> None:
         return _headers(fuzzed[1:].decode("latin-1").split("\n"))
     kind, check, _ = _DOCUMENTS[fuzzed[0]]
     root = kind.__name__.encode()
-    document = check(xml_structs.read(b"<%b>%b</%b>" % (root, fuzzed[1:], root), kind))
+    document = check(xml.read(b"<%b>%b</%b>" % (root, fuzzed[1:], root), kind))
     assert msgspec.json.decode(msgspec.json.encode(document), type=kind) == document, "its register changes it"
-    shown = xml_structs.write(document)
-    assert xml_structs.write(check(xml_structs.read(shown, kind))) == shown, "it cannot be put back as it is shown"
+    shown = xml.write(document)
+    assert xml.write(check(xml.read(shown, kind))) == shown, "it cannot be put back as it is shown"
 
 
 def _headers(lines: list[str]) -> None:

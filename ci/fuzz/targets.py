@@ -23,11 +23,11 @@ from impl.api.iam import operations as iam
 from impl.api.iam.call import Call
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, trusting
 from impl.api.iam.wire import Parameters, as_json, as_xml
-from impl.api.s3.bucket import listing
+from impl.api.s3 import cors, listing
 from impl.api.s3.call import bare_names, query_arguments
 from impl.api.s3.tests.test_chunked import CHAIN, encode
 from impl.api.s3.tests.test_forms_policy import signed
-from impl.api.s3.wire import cors, error_responses, metadata, tags, xml_requests
+from impl.api.s3.wire import error_responses, metadata, requests, tags, xml
 from impl.api.s3.wire.checksums import declared_by, of_new_upload
 from impl.api.s3.wire.chunked import decoder_for
 from impl.api.s3.wire.forms import FormReader
@@ -112,13 +112,13 @@ def _pieces(body: bytes) -> Iterator[bytes]:
 
 
 _DOCUMENTS: Final[Sequence[Callable[[bytes], object]]] = (
-    xml_requests.complete_multipart_upload,
-    xml_requests.delete,
-    xml_requests.versioning_configuration,
-    lambda body: xml_requests.tagging(body, 10),
-    lambda body: cors.check_rules(xml_requests.cors_configuration(body)),
-    xml_requests.create_bucket_configuration,
-    xml_requests.access_control_policy,
+    lambda body: xml.read(body, requests.CompleteMultipartUpload),
+    lambda body: xml.read(body, requests.Delete),
+    lambda body: xml.read(body, requests.VersioningConfiguration),
+    lambda body: tags.check_tags(xml.read(body, requests.Tagging).tags, 10),
+    lambda body: cors.check_rules(xml.read(body, requests.CORSConfiguration).rules),
+    lambda body: xml.read(body, requests.CreateBucketConfiguration),
+    lambda body: xml.read(body, requests.AccessControlPolicy),
 )
 
 

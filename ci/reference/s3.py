@@ -5,8 +5,7 @@ from typing import Final
 
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.input_policy import EVERYWHERE, InputPolicy
-from impl.api.s3.operations import ROWS
-from impl.api.s3.rows import Row
+from impl.api.s3.operations import OPERATIONS, S3Operation
 
 _PERMISSIONS: Final = {OF_ANY_KEY: "any key", OF_EACH: "`s3:DeleteObject` for each object"}
 _BEGIN: Final = """\
@@ -42,13 +41,13 @@ _END: Final = """
 def document() -> str:
     """The page."""
     reasons: dict[str, int] = {}
-    lines = [_line(row, reasons) for row in ROWS]
+    lines = [_line(row, reasons) for row in OPERATIONS]
     begin = _BEGIN.format(everywhere=_names(sorted(EVERYWHERE)))
     notes = "\n".join(f"{number}. {why}" for why, number in reasons.items())
     return begin + "\n".join(lines) + "\n" + _END.format(notes=notes)
 
 
-def _line(row: Row, reasons: dict[str, int]) -> str:
+def _line(row: S3Operation, reasons: dict[str, int]) -> str:
     inputs = row.inputs
     harmless = _with_reasons(inputs.harmless, reasons)
     honoured = _names(sorted(inputs.honoured - EVERYWHERE))

@@ -2,13 +2,17 @@
 
 import asyncio
 import threading
+from functools import partial
 
 import pytest
 
-from impl.api.s3.wire.xml_requests import complete_multipart_upload
+from impl.api.s3.wire import xml
+from impl.api.s3.wire.requests import CompleteMultipartUpload
 from impl.client import is_account
 from impl.request_scope import PARSED_AT_ONCE_BYTES, DocumentBudget, parsed, request_scope
 from impl.s3_errors import MalformedXML
+
+complete_multipart_upload = partial(xml.read, kind=CompleteMultipartUpload)
 
 
 def thread_that_parses(document: bytes) -> int:

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from impl.api.s3.api import PATTERN
-from impl.api.s3.operations import ROWS
+from impl.api.s3.operations import OPERATIONS
 from impl.config.apis import ConsoleSettings
 from impl.server.main import node_environment
 from impl.server.server import Server
@@ -56,7 +56,7 @@ def served() -> Iterator[tuple[str, str]]:
 def s3_served() -> Iterator[tuple[str, str]]:
     """The same for each operation of S3."""
     paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
-    for method, about, sub_resource in dict.fromkeys(row.place for row in ROWS):
+    for method, about, sub_resource in dict.fromkeys(row.place for row in OPERATIONS):
         yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")
 
 

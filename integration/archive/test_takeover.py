@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.wire.metadata import of_acl, with_tags
-from impl.api.s3.wire.shapes import Tag
 from impl.archive import labels
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
@@ -19,7 +18,7 @@ from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
 from impl.node.cache.tier import Tier
 from impl.node.tests.test_importer import Cluster, importer_of
 from impl.s3_errors import InvalidBucketName
-from impl.services.rules.bucket import check_bucket_name
+from impl.services.rules.bucket import Tag, check_bucket_name
 from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
 from integration.archive.test_archive import in_xml
 from integration.support.cluster import running as running_nodes

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from impl.api.s3.operations import ROWS
+from impl.api.s3.operations import OPERATIONS
 from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, Property, node_with_targets
 from integration.support.clients import ROOT, keys_of, run, tool
 from integration.support.cluster import running
@@ -55,7 +55,7 @@ def test_every_operation_works(aws: S3Api, tmp_path: Path) -> None:
     use_an_object(aws, tmp_path / "down")
     upload_in_parts(aws)
     lock_and_delete(aws)
-    offered = {row.metric.removeprefix("s3_").replace("_", "-") for row in ROWS if row.place[1] != "control"}
+    offered = {row.metric.removeprefix("s3_").replace("_", "-") for row in OPERATIONS if row.place[1] != "control"}
     assert offered - aws.called == {"post-object"}, "which is for browsers"
 
 

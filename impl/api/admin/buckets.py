@@ -4,7 +4,6 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http import arguments
@@ -92,7 +91,7 @@ class BucketsAdmin:
         quota = Quota(asked.bytes_max, asked.objects_max)
 
         def edit(bucket: Bucket) -> Bucket:
-            return replace(bucket, documents=replace(bucket.documents, quota=None if quota == Quota() else quota))
+            return bucket.with_documents(quota=None if quota == Quota() else quota)
 
         await change_bucket(self._node, asked.bucket, edit, self._random.token())
         return quota

@@ -71,7 +71,7 @@ class LifecycleAdmin:
             raise NoSuchLifecycleConfiguration()
         if asked.disabled:
             configured = LifecycleConfiguration(tuple(replace(rule, status="Enabled") for rule in configured.rule))
-        return replace(bucket, documents=replace(bucket.documents, lifecycle=configured))
+        return bucket.with_documents(lifecycle=configured)
 
     async def _of_uploads(self, bucket: Bucket, at_ms: int) -> list[LifecycleStep]:
         steps = []

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, quote
 import msgspec
 
 from impl.access.iam.errors import ValidationError
+from impl.api.s3.wire import xml
 from impl.api.s3.wire.text import xml_text
 
 Result = Mapping[str, object]
@@ -129,8 +130,7 @@ def date(at_s: int) -> str:
 
 def as_xml(service: str, root: str, result: Result) -> bytes:
     """A whole answer."""
-    element = f'<{root} xmlns="{_NAMESPACES[service]}">{_content(root, result)}</{root}>'
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n{element}'.encode()
+    return xml.document_of(root, _content(root, result), _NAMESPACES[service])
 
 
 def as_json(result: Result) -> bytes:

@@ -1,30 +1,39 @@
-"""S3 access control: every request passes `Access.admit` before its operation starts.
+"""S3 access control: every request passes `admit` before its operation starts.
 
 The row of each operation (`operations.py`) names the permission that it needs; some headers add others, which are here.
 `impl/access/authorizer.py` decides who has them. If that depends on an object's ACL or tags, it is decided again at
-each read (`Call.authorized`), so the head that is checked is the head that is used.
+each read (`Call.head`), so the head that is checked is the head that is used.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.access.actions import action_on
 from impl.access.arns import resource_of
 from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
 from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
+from impl.api.http.exchange import HeaderPairs
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.call import Call
-from impl.api.s3.wire import acls, control, metadata, xml_requests
+from impl.api.s3.wire import acls, control, metadata
 from impl.api.s3.wire.names import CopySource, copy_source
-from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
+from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
+from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.model import Head
-from impl.node.interface import ObjectNode
-from impl.s3_errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
-from impl.services.buckets.service import Buckets
-from impl.services.objects.uploads import UploadRegisters
+from impl.s3_errors import (
+    AccessDenied,
+    InvalidArgument,
+    InvalidBucketState,
+    InvalidRequest,
+    NoSuchKey,
+    NoSuchVersion,
+    S3Error,
+)
 from impl.services.rules.bucket import Bucket, object_path
+from impl.services.rules.replication import STAMP_HEADER, Stamp
 
 Place = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
@@ -45,6 +54,19 @@ _FOR_HEADERS: Final = {
 """What a write needs beside its own permission if it has these headers."""
 _OWNER_EXPECTED: Final = "x-amz-expected-bucket-owner"
 _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
+_PAYER: Final = "x-amz-request-payer"
+_FOR_REPLICAS: Final = {
+    "PutObject": "s3:ReplicateObject",
+    "CreateMultipartUpload": "s3:ReplicateObject",
+    "UploadPart": "s3:ReplicateObject",
+    "CompleteMultipartUpload": "s3:ReplicateObject",
+    "AbortMultipartUpload": "s3:ReplicateObject",
+    "PutObjectRetention": "s3:ReplicateObject",
+    "PutObjectLegalHold": "s3:ReplicateObject",
+    "PutObjectTagging": "s3:ReplicateTags",
+    "DeleteObject": "s3:ReplicateDelete",
+}
+"""What a replicated operation needs beside its own permission: otherwise any writer could evade replication."""
 
 
 class Deferred(msgspec.Struct, frozen=True):
@@ -73,125 +95,149 @@ class Deferred(msgspec.Struct, frozen=True):
             self.authorizer.require(self.action, self.key, self.version_id)
 
 
-class Admitted(msgspec.Struct, frozen=True):
-    """A request that is authorised, except for the permissions in `call.deferred`."""
+async def admit(call: Call, action: str) -> Call:
+    """The authorised request for an operation that needs `action`, with its bucket.
 
-    call: Call
-
-    def masked(self, error: S3Error) -> S3Error:
-        """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
-        call = self.call
-        if isinstance(error, NoSuchKey | NoSuchVersion):
-            try:
-                if call.source is not None:
-                    call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)
-                if call.authorizer is not None and (call.source is None or "if-match" in call.headers):
-                    call.authorizer.require_to_see_absence(call.target.key)
-            except AccessDenied as refusal:
-                return refusal
-        return error
-
-
-class Access:
-    """Authorises requests. `everybody_may_all` is the configuration's `s3.anonymous`."""
-
-    def __init__(self, node: ObjectNode, buckets: Buckets, everybody_may_all: bool) -> None:
-        self._node = node
-        self._buckets = buckets
-        self._uploads = UploadRegisters(node)
-        self._everybody_may_all = everybody_may_all
-
-    async def admit(self, call: Call, action: str) -> Admitted:
-        """The authorised request for an operation that needs `action`, with its bucket.
-
-        Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
-        read overrides response headers.
-        """
-        if action == OF_ANY_KEY:
-            return await self._admit_to_account(call)
-        if not self._may_all(call) and call.verified.identity.anonymous and _dresses_up(call):
-            raise InvalidRequest("Request specific response headers cannot be used for anonymous GET requests.")
-        source = call.headers.get("x-amz-copy-source") if action == _WRITE else None
-        named = None if source is None else copy_source(source)
-        authorizer = await self._authorizer(call, call.bucket, _OWNER_EXPECTED)
-        call = msgspec.structs.replace(call, authorizer=authorizer)
-        if action == OF_EACH:
-            if not authorizer.could("s3:DeleteObject", "s3:DeleteObjectVersion"):
-                raise authorizer.refusal(authorizer.decide("s3:DeleteObject", "*"))
-            return Admitted(call)
-        call = await self._with_all_parameters(call, authorizer, action)
-        if action == _WRITE:
-            return await self._admit_to_write(call, authorizer, named)
-        deferred: tuple[Deferred, ...] = ()
-        for needed, version in _needs(call, action):
-            deferred += _admit(authorizer, needed, call.target.key, version)
-        for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
-            each.check(await self._node.head(each.path))
-        return Admitted(msgspec.structs.replace(call, deferred=deferred) if deferred else call)
-
-    async def _admit_to_account(self, call: Call) -> Admitted:
-        """CreateBucket; and ListBuckets, which shows each caller what it may see."""
-        identity, may_all = call.verified.identity, self._may_all(call)
-        if identity.anonymous and not may_all:
-            raise AccessDenied()
-        check_owner(_OWNER_EXPECTED, call.headers.get(_OWNER_EXPECTED), identity.owner)
-        if call.target.bucket is not None and not may_all and not identity.principal.is_account:
-            call = await _admit_to_create(call)
-        return Admitted(msgspec.structs.replace(call, may_all=may_all))
-
-    async def _with_all_parameters(self, call: Call, authorizer: Authorizer[Bucket], action: str) -> Call:
-        """Give the authorizer the parameters that must be read or parsed first, if a policy tests them."""
-        if action == _WRITE and "uploadId" in call.arguments:
-            return await self._with_upload(call, authorizer) if authorizer.tests(FROM_UPLOAD) else call
-        if action == _WRITE and authorizer.tests(REQUESTED_TAG):
-            is_inherited = "x-amz-copy-source" in call.headers and metadata.takes_tags(call.headers)
-            tags = tags_of_header("" if is_inherited else call.headers.get("x-amz-tagging", ""))
-            authorizer.add_parameters(policy_parameters.of_object_tags(tags))
-        elif action == _TAG and authorizer.tests(REQUESTED_TAG):
-            call = await _with_document(call)
-            tags = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
-            authorizer.add_parameters(policy_parameters.of_object_tags(tags))
-        elif action == "s3:TagResource" and authorizer.tests(("aws:requesttag/", "aws:tagkeys")):
-            call = await _with_document(call)
-            tags = xml_requests.tag_resource(await call.document())
-            authorizer.add_parameters(policy_parameters.of_bucket_tags(tags))
-        elif action == "s3:UntagResource" and authorizer.tests("aws:tagkeys"):
-            authorizer.add_parameters({"aws:tagkeys": control.tag_keys(call.request.query)})
+    Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
+    read overrides response headers.
+    """
+    if action == OF_ANY_KEY:
+        return await _admit_to_account(call)
+    if not _may_all(call) and call.verified.identity.anonymous and _overrides_headers(call):
+        raise InvalidRequest("Request specific response headers cannot be used for anonymous GET requests.")
+    source = call.headers.get("x-amz-copy-source") if action == _WRITE else None
+    named = None if source is None else copy_source(source)
+    authorizer = await _authorizer(call, call.bucket, _OWNER_EXPECTED)
+    call = msgspec.structs.replace(call, authorizer=authorizer)
+    if action == OF_EACH:
+        if not authorizer.could("s3:DeleteObject", "s3:DeleteObjectVersion"):
+            raise authorizer.refusal(authorizer.decide("s3:DeleteObject", "*"))
         return call
+    call = await _with_all_parameters(call, authorizer, action)
+    if action == _WRITE:
+        return await _admit_to_write(call, authorizer, named)
+    deferred: tuple[Deferred, ...] = ()
+    for needed, version in _needs(call, action):
+        deferred += _check_or_defer(authorizer, needed, call.target.key, version)
+    for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
+        each.check(await call.node.head(each.path))
+    return msgspec.structs.replace(call, deferred=deferred) if deferred else call
 
-    async def _with_upload(self, call: Call, authorizer: Authorizer[Bucket]) -> Call:
-        """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
-        upload = await self._uploads.find(call.found, call.key, call.arguments["uploadId"])
-        if upload is None:
-            authorizer.waive(FROM_UPLOAD)
-            return msgspec.structs.replace(call, is_upload_missing=True)
-        authorizer.add_parameters(policy_parameters.of_upload(upload.attributes))
+
+async def _admit_to_account(call: Call) -> Call:
+    """CreateBucket; and ListBuckets, which shows each caller what it may see."""
+    identity, may_all = call.verified.identity, _may_all(call)
+    if identity.anonymous and not may_all:
+        raise AccessDenied()
+    check_owner(_OWNER_EXPECTED, call.headers.get(_OWNER_EXPECTED), identity.owner)
+    if call.target.bucket is not None and not may_all and not identity.principal.is_account:
+        call = await _admit_to_create(call)
+    return msgspec.structs.replace(call, may_all=may_all)
+
+
+async def _with_all_parameters(call: Call, authorizer: Authorizer[Bucket], action: str) -> Call:
+    """Give the authorizer the parameters that must be read or parsed first, if a policy tests them."""
+    if action == _WRITE and "uploadId" in call.arguments:
+        return await _with_upload(call, authorizer) if authorizer.tests(FROM_UPLOAD) else call
+    if action == _WRITE and authorizer.tests(REQUESTED_TAG):
+        is_inherited = "x-amz-copy-source" in call.headers and metadata.takes_tags(call.headers)
+        tags = tags_of_header("" if is_inherited else call.headers.get("x-amz-tagging", ""))
+        authorizer.add_parameters(policy_parameters.of_object_tags(tags))
+    elif action == _TAG and authorizer.tests(REQUESTED_TAG):
+        call = await _with_document(call)
+        tags = check_tags((await call.read(Tagging)).tags, OBJECT_TAGS_MAX)
+        authorizer.add_parameters(policy_parameters.of_object_tags(tags))
+    elif action == "s3:TagResource" and authorizer.tests(("aws:requesttag/", "aws:tagkeys")):
+        call = await _with_document(call)
+        tags = check_tags((await call.read(TagResourceRequest)).tags, BUCKET_TAGS_MAX)
+        authorizer.add_parameters(policy_parameters.of_bucket_tags(tags))
+    elif action == "s3:UntagResource" and authorizer.tests("aws:tagkeys"):
+        authorizer.add_parameters({"aws:tagkeys": control.tag_keys(call.request.query)})
+    return call
+
+
+async def _with_upload(call: Call, authorizer: Authorizer[Bucket]) -> Call:
+    """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
+    upload = await call.buckets.uploads.find(call.found, call.key, call.arguments["uploadId"])
+    if upload is None:
+        authorizer.waive(FROM_UPLOAD)
+        return msgspec.structs.replace(call, is_upload_missing=True)
+    authorizer.add_parameters(policy_parameters.of_upload(upload.attributes))
+    return call
+
+
+async def _admit_to_write(call: Call, authorizer: Authorizer[Bucket], source: CopySource | None) -> Call:
+    authorizer.require(_WRITE, call.key)
+    if not _FOR_HEADERS.keys().isdisjoint(call.headers) or authorizer.bucket.documents.ownership:
+        for also in (also for header, also in _FOR_HEADERS.items() if header in call.headers):
+            authorizer.require(also, call.key, stored=None if also == _READ else NEW_OBJECT)
+        acl = acls.of_new_object(call.headers, authorizer.bucket, call.verified.identity.owner)
+        call = msgspec.structs.replace(call, acl=acl)
+    if source is None:
         return call
-
-    async def _admit_to_write(self, call: Call, authorizer: Authorizer[Bucket], source: CopySource | None) -> Admitted:
-        authorizer.require(_WRITE, call.key)
-        if not _FOR_HEADERS.keys().isdisjoint(call.headers) or authorizer.bucket.documents.ownership:
-            for also in (also for header, also in _FOR_HEADERS.items() if header in call.headers):
-                authorizer.require(also, call.key, stored=None if also == _READ else NEW_OBJECT)
-            acl = acls.of_new_object(call.headers, authorizer.bucket, call.verified.identity.owner)
-            call = msgspec.structs.replace(call, acl=acl)
-        if source is None:
-            return Admitted(call)
-        reader = await self._authorizer(call, source.bucket, _SOURCE_OWNER_EXPECTED)
-        deferred = _admit(reader, action_on(_READ, source.version_id), source.key, source.version_id)
-        return Admitted(msgspec.structs.replace(call, source=reader, deferred=deferred))
-
-    async def _authorizer(self, call: Call, name: str, expected: str) -> Authorizer[Bucket]:
-        """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
-        bucket = await self._buckets.require(name)
-        check_owner(expected, call.headers.get(expected), bucket.owner)
-        return Authorizer(call.verified.identity, bucket, call.properties, may_all=self._may_all(call))
-
-    def _may_all(self, call: Call) -> bool:
-        return self._everybody_may_all or call.verified.identity.root
+    reader = await _authorizer(call, source.bucket, _SOURCE_OWNER_EXPECTED)
+    deferred = _check_or_defer(reader, action_on(_READ, source.version_id), source.key, source.version_id)
+    return msgspec.structs.replace(call, source=reader, deferred=deferred)
 
 
-def _dresses_up(call: Call) -> bool:
+async def _authorizer(call: Call, name: str, expected: str) -> Authorizer[Bucket]:
+    """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
+    bucket = await call.buckets.require(name)
+    check_owner(expected, call.headers.get(expected), bucket.owner)
+    return Authorizer(call.verified.identity, bucket, call.properties, may_all=_may_all(call))
+
+
+def _may_all(call: Call) -> bool:
+    return call.backend.settings.anonymous or call.verified.identity.root
+
+
+def masked(call: Call, error: S3Error) -> S3Error:
+    """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
+    if isinstance(error, NoSuchKey | NoSuchVersion):
+        try:
+            if call.source is not None:
+                call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)
+            if call.authorizer is not None and (call.source is None or "if-match" in call.headers):
+                call.authorizer.require_to_see_absence(call.target.key)
+        except AccessDenied as refusal:
+            return refusal
+    return error
+
+
+def charged(call: Call) -> HeaderPairs:
+    """The answer's headers if the requester pays. Nobody is billed, but other accounts must agree to be, as in S3.
+
+    Raises AccessDenied.
+    """
+    identity = call.verified.identity
+    if call.authorizer is None or not call.found.documents.requester_pays:
+        return ()
+    if identity.root or identity.owner == call.found.owner:
+        return ()
+    if identity.anonymous or call.headers.get(_PAYER, "").lower() != "requester":
+        raise AccessDenied(f"Requesters pay for this bucket: sign the request, and send {_PAYER}: requester.")
+    return (("x-amz-request-charged", "requester"),)
+
+
+def stamped(call: Call, operation: str) -> Call:
+    """Admit a change that another cluster replicates: the call with its header's stamp.
+
+    Raises AccessDenied, InvalidArgument, InvalidRequest, InvalidBucketState.
+    """
+    removes = operation == "DeleteObject" and "versionId" in call.arguments
+    if operation not in _FOR_REPLICAS or removes or any(name.startswith(("if-", "x-amz-if-")) for name in call.headers):
+        raise InvalidRequest(f"{STAMP_HEADER} is for unconditional changes that add or amend a version.")
+    if "X-Amz-Signature" in call.arguments or "Signature" in call.arguments:  # its holder could have added the header
+        raise InvalidRequest(f"{STAMP_HEADER} cannot be used with a presigned URL.")
+    call.require(_FOR_REPLICAS[operation], call.key)
+    if (stamp := Stamp.of(call.headers[STAMP_HEADER])) is None:
+        raise InvalidArgument(f"{STAMP_HEADER} must be SOURCE:POSITION:VERSION", ArgumentName=STAMP_HEADER)
+    if not call.found.is_versioned:
+        raise InvalidBucketState("Versioning must be Enabled on the destination of replication.")
+    return replace(call, stamp=stamp)
+
+
+def _overrides_headers(call: Call) -> bool:
     """Does an object request override response headers, as a link that anyone can make might do?"""
     return call.target.key is not None and any(name.startswith("response-") for name in call.arguments)
 
@@ -221,8 +267,11 @@ def _needs_to_create(call: Call) -> Iterator[str]:
 async def _admit_to_create(call: Call) -> Call:
     """CreateBucket, whose body has parameters too. Raises AccessDenied, MalformedXML."""
     call = await _with_document(call)
-    wanted = xml_requests.create_bucket_configuration(await call.document(required=False))
-    parameters = {**policy_parameters.of_bucket_tags(wanted.tags), "s3:locationconstraint": wanted.location or ()}
+    wanted = await call.read(CreateBucketConfiguration, CreateBucketConfiguration())
+    parameters = {
+        **policy_parameters.of_bucket_tags(wanted.tags),
+        "s3:locationconstraint": wanted.location_constraint or (),
+    }
     for action in (*_needs_to_create(call), *(["s3:TagResource"] if wanted.tags else [])):
         require(call.verified.identity, action, resource_of(call.bucket), call.properties.with_parameters(parameters))
     return call
@@ -230,10 +279,10 @@ async def _admit_to_create(call: Call) -> Call:
 
 async def _with_document(call: Call) -> Call:
     """The call with its body read. It is not authorised yet, so only a small one is accepted."""
-    return msgspec.structs.replace(call, read_ahead=await call.body().read_all(xml_requests.SMALL_BYTES_MAX))
+    return msgspec.structs.replace(call, read_ahead=await call.body().read_all(SMALL_BYTES_MAX))
 
 
-def _admit(
+def _check_or_defer(
     authorizer: Authorizer[Bucket], action: str, key: str | None, version_id: str | None
 ) -> tuple[Deferred, ...]:
     """Check a permission, or defer it if it depends on the object. Raises AccessDenied."""

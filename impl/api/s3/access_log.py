@@ -8,7 +8,7 @@ from urllib.parse import quote, unquote_plus
 
 from impl.access.arns import canonical_user_id
 from impl.api.http.exchange import Request, Response
-from impl.api.s3.operations import ROWS
+from impl.api.s3.operations import OPERATIONS
 from impl.services.rules.bucket import Bucket
 
 FIELD_CHARS_MAX: Final = 4096
@@ -16,7 +16,7 @@ _SAFE: Final = punctuation.replace('"', "").replace("\\", "")
 _SECRET: Final = re.compile("signature|security-token|customer-key$", re.IGNORECASE)
 _OPERATIONS: Final = {
     row.metric: f"{'COPY' if 'Copy' in row.name else row.place[0]}.{row.place[2] or row.place[1]}".upper()
-    for row in ROWS
+    for row in OPERATIONS
 } | {
     "s3_upload_part": "PUT.PART",
     "s3_upload_part_copy": "COPY.PART",

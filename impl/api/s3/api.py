@@ -1,6 +1,6 @@
 """The S3 API: routes a request to its operation, authorises it, and formats errors as S3 does.
 
-S3 serves every URL that does not start with the prefix of another API. `routing.py` finds the operation.
+S3 serves every URL that does not start with the prefix of another API. `operations.py` finds the operation.
 """
 
 from contextlib import suppress
@@ -16,19 +16,15 @@ from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Res
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
-from impl.api.s3.access import Access, Place
+from impl.api.s3.access import Place, admit, charged, masked, stamped
 from impl.api.s3.access_log import Served, record
-from impl.api.s3.bucket.cross_origin import CrossOrigin
-from impl.api.s3.bucket.properties import charged
-from impl.api.s3.call import Call, query_arguments, xml_response
+from impl.api.s3.call import Backend, Call, query_arguments, xml_response
+from impl.api.s3.cors import CrossOrigin
 from impl.api.s3.input_policy import moved_to_query
-from impl.api.s3.object import locks, replicas
-from impl.api.s3.object.multipart import UploadMeter
-from impl.api.s3.object.object_keys import ObjectKeys
+from impl.api.s3.object import locks
 from impl.api.s3.object.objects import PUT_BYTES_MAX
+from impl.api.s3.operations import S3Operation, operation_of
 from impl.api.s3.remote import S3Remote
-from impl.api.s3.routing import operation_of
-from impl.api.s3.rows import Handlers, Row
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_responses import answer, error_xml
@@ -49,6 +45,7 @@ from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.jobs.replicator import Replicator
 from impl.services.jobs.running import Jobs
 from impl.services.objects.quotas import Quotas
+from impl.services.objects.uploads import UploadMeter
 from impl.services.objects.writers import Writers
 from impl.services.rules.replication import STAMP_HEADER
 from impl.workers.pool import Workers
@@ -98,13 +95,9 @@ class S3Api:
         )
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
-        self._access = Access(node, self._buckets, settings.anonymous)
-        self._keys = ObjectKeys(encryption, settings.customer_keys_without_tls)
-        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock)
         self.upload_meter = UploadMeter()
-        self._handlers = Handlers(
-            node, self._buckets, clock, settings.part_bytes_min, self._keys, meter=self.upload_meter, workers=workers
-        )
+        self._backend = Backend(self._buckets, encryption, workers, clock, settings, self.upload_meter)
+        self._logs = AccessLogs(self._buckets, self._backend.encryption, clock)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -160,7 +153,7 @@ class S3Api:
     def jobs(self, delivery_client: DeliveryClient) -> Jobs:
         """The background jobs that carry out the rules of buckets; not started yet."""
         replicator = Replicator(
-            self._node, self._buckets.writers.outboxes, self._keys.encryption, partial(S3Remote, delivery_client)
+            self._node, self._buckets.writers.outboxes, self._backend.encryption, partial(S3Remote, delivery_client)
         )
         dispatcher = Dispatcher(self._buckets, replicator, delivery_client, self._clock, self._settings.region)
         every_s = self._settings.rules.lifecycle_every_s
@@ -172,7 +165,7 @@ class S3Api:
 
     async def end_uploads(self) -> None:
         """Delete what is left of uploads that are over, as far as it falls to this node. Raises AmberioError."""
-        await self._handlers.multipart.registers.end_leftovers()
+        await self._buckets.uploads.end_leftovers()
 
     def refusal_at_the_edge(self, request: Request, error: AmberioError) -> Response:
         """The answer to a request that the connection layer refused, in the error format of the API it was sent to."""
@@ -217,28 +210,28 @@ class S3Api:
             now_s = self._clock.now_ms() / 1000
             verified = await self._verified(request, now_s)
             properties = self._properties(request, row, verified, headers, arguments)
-            call = Call(request, about, arguments, headers, verified, properties)
+            call = Call(self._backend, row.inputs, request, about, arguments, headers, verified, properties)
             if request.body and row.action != "s3:PutObject":
                 check_again_at_end(request, partial(self._verified, request, now_s), self._node)
         request.signed_by(call.verified.identity)
         given = call.headers
         if row.name in locks.IN_DOCUMENT:
             call = await self._with_lock_document(call, row)
-        admitted = await self._access.admit(call, row.action)
-        request.bucket = admitted.call.authorizer.bucket if admitted.call.authorizer else None
+        call = await admit(call, row.action)
+        request.bucket = call.authorizer.bucket if call.authorizer else None
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
-            locks.check_requested(admitted.call, self._node.quorum_time().earliest_ms)
-        call = replicas.stamped(admitted.call, row.name) if STAMP_HEADER in given else admitted.call
+            locks.check_requested(call, self._node.quorum_time().earliest_ms)
+        call = stamped(call, row.name) if STAMP_HEADER in given else call
         charge = charged(call)
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):
             await reserve("listing", LISTING_BYTES * (2 if row.place[2] in ("versions", "uploads") else 1))
         try:
-            served = await row.serve(self._handlers)(call)
+            served = await row.serve(call)
         except S3Error as error:
-            raise admitted.masked(error) from None
+            raise masked(call, error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
 
     async def _log_access(self, served: Served) -> None:
@@ -261,7 +254,7 @@ class S3Api:
             request.method, request.path, request.query, request.headers, now_s, resource
         )
 
-    async def _form_call(self, request: Request, row: Row, about: Target) -> Call:
+    async def _form_call(self, request: Request, row: S3Operation, about: Target) -> Call:
         """The call for a form upload: with the form's key, its fields as headers, and the signer of its policy."""
         assert about.bucket is not None
         self._require_keys()
@@ -270,20 +263,20 @@ class S3Api:
         about = Target(about.bucket, check_key(form.form.key))
         request.resource = _as_path(about)
         properties = self._properties(request, row, form.verified, form.headers, {})
-        return Call(request, about, {}, form.headers, form.verified, properties, form=form)
+        return Call(self._backend, row.inputs, request, about, {}, form.headers, form.verified, properties, form=form)
 
     def _properties(
-        self, request: Request, row: Row, verified: Verified, headers: dict[str, str], arguments: dict[str, str]
+        self, request: Request, row: S3Operation, verified: Verified, headers: dict[str, str], arguments: dict[str, str]
     ) -> RequestProperties:
         parameters = policy_parameters.of_request(row.name, row.inputs.honoured, headers, arguments)
         return request.properties(self._clock.now_ms(), self._settings.region, verified.signature, parameters)
 
-    async def _with_lock_document(self, call: Call, row: Row) -> Call:
+    async def _with_lock_document(self, call: Call, row: S3Operation) -> Call:
         """The call with the lock in its body. As elsewhere, a denial or a bad header counts before a bad body."""
         try:
             return await locks.with_document(call)
         except S3Error:
-            await self._access.admit(call, row.action)
+            await admit(call, row.action)
             row.inputs.check(call.headers, call.arguments, is_write=True)
             raise
 

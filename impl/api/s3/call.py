@@ -1,10 +1,10 @@
-"""A parsed S3 request, and small helpers for answers."""
+"""A parsed S3 request, as the handlers of all operations get it, and what their responses share."""
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 from urllib.parse import unquote_to_bytes
 from wsgiref.handlers import format_date_time
 
@@ -17,27 +17,32 @@ from impl.access.authorizer import Authorizer
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import HeaderPairs, Request, Response
+from impl.api.s3.input_policy import Inputs
+from impl.api.s3.wire import requests, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
 from impl.api.s3.wire.form_upload import FormUpload
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import Target
-from impl.api.s3.wire.shapes import Owner
+from impl.api.s3.wire.requests import Owner
+from impl.config.apis import S3Settings
+from impl.environment import Clock
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.model import Head
-from impl.node.interface import ObjectWriter
+from impl.node.interface import ObjectNode, ObjectWriter
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
+from impl.request_scope import parsed
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
-from impl.services.buckets.guard import BucketGuard
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
-from impl.services.objects.writers import Writers
+from impl.services.encryption.service import Encryption
+from impl.services.objects.uploads import UploadMeter
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
+from impl.workers.pool import Workers
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
-XML_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The largest document that a client may send: a DeleteObjects or CompleteMultipartUpload with many entries."""
 _INVOCATION_CHARACTERS_MAX: Final = 100
 
 
@@ -51,6 +56,20 @@ class DeferredPermission(Protocol):
         """Raises AccessDenied unless this head allows it."""
 
 
+Document = TypeVar("Document", bound=msgspec.Struct)
+
+
+class Backend(msgspec.Struct, frozen=True):
+    """The services behind the S3 API of one node."""
+
+    buckets: Buckets
+    encryption: Encryption
+    workers: Workers
+    clock: Clock
+    settings: S3Settings
+    upload_meter: UploadMeter
+
+
 class Call(msgspec.Struct, frozen=True):
     """An S3 request. `arguments` are the decoded query arguments; `headers` have lower-case names.
 
@@ -59,6 +78,8 @@ class Call(msgspec.Struct, frozen=True):
     `target`, `headers` and `verified` come from the form, and the body is its file.
     """
 
+    backend: Backend
+    inputs: Inputs
     request: Request
     target: Target
     arguments: dict[str, str]
@@ -87,8 +108,19 @@ class Call(msgspec.Struct, frozen=True):
         assert self.authorizer is not None
         return self.authorizer.bucket
 
-    def authorized(self, path: str, head: Head | None) -> Head | None:
-        """The head, if it grants the `deferred` permissions; else raises AccessDenied. Use it on each object read."""
+    @property
+    def node(self) -> ObjectNode:
+        """The node. Objects are read with `head` instead, and changed through `writer`."""
+        return self.backend.buckets.node
+
+    @property
+    def buckets(self) -> Buckets:
+        """The cluster's buckets."""
+        return self.backend.buckets
+
+    async def head(self, path: str) -> Head | None:
+        """An object's head. Raises AccessDenied unless it grants the `deferred` permissions."""
+        head = await self.node.head(path)
         for each in self.deferred:
             if each.path == path:
                 each.check(head)
@@ -126,18 +158,19 @@ class Call(msgspec.Struct, frozen=True):
         """The path of the object's register."""
         return object_path(self.bucket, self.key)
 
-    async def recheck_bucket(self, guard: BucketGuard) -> None:
+    async def recheck_bucket(self) -> None:
         """After a streamed body, check that the bucket is still the same. Raises NoSuchBucket.
 
         This only protects the next bucket of that name: a client that may change the old one must not change the new
         one by sending its body slowly. Call it before acting on the content of a body.
         """
         if isinstance(self.request.body, BodyStream):
-            await guard.require_same(self.found)
+            await self.buckets.guard.require_same(self.found)
 
-    def writer(self, writers: Writers) -> ObjectWriter:
+    @property
+    def writer(self) -> ObjectWriter:
         """What the request changes objects through, so that the rules of its bucket apply."""
-        return writers.into(self.found, self.request.origin(self.stamp))
+        return self.buckets.writers.into(self.found, self.request.origin(self.stamp))
 
     def write_id(self, *wanted: object) -> str | None:
         """The register's write id for this call, or None if the client sent no invocation id.
@@ -168,10 +201,21 @@ class Call(msgspec.Struct, frozen=True):
     async def document(self, required: bool = True, is_described: bool = True) -> bytes:
         """The whole of a small body. Raises MissingRequestBody if it is required but empty."""
         if (body := self.read_ahead) is None:
-            body = await self.body(is_described=is_described).read_all(XML_BYTES_MAX)
+            body = await self.body(is_described=is_described).read_all(requests.BYTES_MAX)
         if required and not body:
             raise MissingRequestBody()
         return body
+
+    async def read(self, kind: type[Document], default: Document | None = None, is_described: bool = True) -> Document:
+        """The XML body; `default` stands for an empty one. Raises the errors of `document` and `xml.read`."""
+        body = await self.document(default is None, is_described)
+        if default is not None and not body.strip():
+            return default
+        return await parsed(body, lambda text: xml.read(text, kind, self.inputs.refused_elements))
+
+
+Handle = Callable[[Call], Awaitable[Response]]
+"""The handler of an operation. Its call is authorised already."""
 
 
 def write_id_of(*covered: object) -> str:
@@ -227,9 +271,10 @@ def number_argument(call: Call, name: str, low: int, high: int) -> int:
     return int(text)
 
 
-def xml_response(document: bytes, headers: HeaderPairs = (), status: int = 200) -> Response:
+def xml_response(document: msgspec.Struct | bytes, headers: HeaderPairs = (), status: int = 200) -> Response:
     """An answer whose body is an XML document."""
-    return Response(status, (XML_TYPE, *headers), document, len(document))
+    body = document if isinstance(document, bytes) else xml.write(document)
+    return Response(status, (XML_TYPE, *headers), body, len(body))
 
 
 def owner_of(account: str) -> Owner:

@@ -50,9 +50,7 @@ LOCKED_OUT: Final = InputPolicy(
 )
 NO_ANNOTATIONS: Final = InputPolicy(("x-amz-object-annotation-directive",), "no object has annotations")
 MFA_DELETE: Final = InputPolicy(("MfaDelete",), "MFA delete cannot be switched on", but="Disabled")
-IN_DIRECTORIES: Final = InputPolicy(
-    ("Location/Type", "Location/Name", "Bucket/Type", "Bucket/DataRedundancy"), "there are no directory buckets"
-)
+IN_DIRECTORIES: Final = InputPolicy(("Location/*", "Bucket/*"), "there are no directory buckets")
 GRANTEE: Final = "AccessControlList/Grant/Grantee/"
 DISPLAYED: Final = InputPolicy(
     ("Owner/DisplayName", *_named(GRANTEE, "DisplayName xsi:type")), "an ID or URI alone says who is meant"
@@ -141,6 +139,11 @@ class Inputs(msgspec.Struct, frozen=True):
         accepted = {name for input_policy in harmless for name in input_policy.names}
         arguments = tuple(name[1:] for input_policy in refuses for name in input_policy.names if name[0] == "?")
         return cls(honoured, harmless, refuses, honoured | accepted | OF_OTHERS, arguments)
+
+    @property
+    def refused_elements(self) -> dict[str, str]:
+        """The paths of the elements that are refused with all they contain, each with the reason."""
+        return {name[:-2]: each.why for each in self.refused for name in each.names if name.endswith("/*")}
 
     def check(self, headers: Mapping[str, str], arguments: Mapping[str, str], is_write: bool) -> None:
         """Raises the error of the first input that is refused or unknown."""

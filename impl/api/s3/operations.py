@@ -3,63 +3,89 @@
 Routing, access control, metrics and `docs/reference/s3.md` (`make reference`) all read these rows.
 """
 
-from collections.abc import Callable
+import re
+from collections.abc import Mapping
 from typing import Final
 
+import msgspec
+
 from impl import s3_errors
-from impl.api.http.exchange import Response
-from impl.api.s3.access import OF_ANY_KEY, OF_EACH
-from impl.api.s3.call import Call, xml_response
-from impl.api.s3.input_policy import (
-    APPENDING,
-    DIRECTORY_BUCKETS,
-    DISPLAYED,
-    ENCRYPTION_OF_READS,
-    EVENT_HOLDS,
-    GRANTEE,
-    GRANTS_BY_MAIL,
-    IN_DIRECTORIES,
-    LOCKED_OUT,
-    MFA,
-    MFA_DELETE,
-    NO_ANNOTATIONS,
-    NO_PAGES,
-    OTHER_CHECKSUMS,
-    OTHER_PART_CHECKSUMS,
-    RESTORED,
-)
-from impl.api.s3.rows import Handle, Handlers, Row, row
-from impl.api.s3.rule_operations import RULE_ROWS
-from impl.api.s3.wire import sse, xml
+from impl.access.acl import PublicAccessBlockConfiguration
+from impl.api.http.exchange import Request, Response
+from impl.api.s3 import input_policy
+from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
+from impl.api.s3.bucket import buckets, configuration, permissions, rules
+from impl.api.s3.bucket.configuration import cleared, shown
+from impl.api.s3.call import Call, Handle, bare_names, xml_response
+from impl.api.s3.input_policy import InputPolicy, Inputs
+from impl.api.s3.object import amendments, deletes, lists, locks, multipart, object_attributes, objects, posts, select
+from impl.api.s3.wire import control, requests, sse, xml
 from impl.api.s3.wire.control import ACCOUNT_ID
 from impl.api.s3.wire.lock_headers import BYPASS
-from impl.s3_errors import S3Error
+from impl.api.s3.wire.names import Target
+from impl.s3_errors import MethodNotAllowed, NotImplementedByS3
+from impl.services.rules.access_logs import BucketLoggingStatus
+from impl.services.rules.lifecycle import LifecycleConfiguration
+from impl.services.rules.object_lock import LegalHold, ObjectLockConfiguration, Retention
+from impl.services.rules.replication import ReplicationConfiguration
+from impl.services.rules.website import WebsiteConfiguration
 
 
-def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
-    """Reads a configuration that no bucket can have: always an error."""
+class S3Operation(msgspec.Struct, frozen=True):
+    """One operation. `name` is AWS's; `metric` is the same name in snake case, as the Python SDK writes it.
 
-    async def unset(call: Call) -> Response:
-        raise error(BucketName=call.bucket)
+    `action` is the permission that it needs, as bucket policies name it, or OF_EACH or OF_ANY_KEY (`access.py`).
+    `given` is a header, or a query argument with a leading `?`, that distinguishes operations at the same place.
+    """
 
-    return lambda on: unset
+    name: str
+    place: Place
+    action: str
+    serve: Handle
+    inputs: Inputs
+    metric: str
+    given: str = ""
 
 
-def _nothing_set(root: str, content: str = "") -> Callable[[Handlers], Handle]:
-    """Reads a configuration that is always empty, which S3 answers with an empty document."""
+def row(
+    name: str,
+    place: str,
+    serve: Handle,
+    honours: str = "",
+    harmless: tuple[InputPolicy, ...] = (),
+    refuses: tuple[InputPolicy, ...] = (),
+    *,
+    body: type[msgspec.Struct] | None = None,
+    given: str = "",
+    needs: str = "",
+) -> S3Operation:
+    """An operation. It needs the permission of its own name, unless it says what it `needs`.
+
+    The elements that its `body` declares are honoured, unless they are harmless or refused.
+    """
+    method, level, sub_resource = f"{place} ".split(" ")[:3]
+    elements = set(xml.paths_in(body) if body else ()).difference(*(each.names for each in (*harmless, *refuses)))
+    inputs = Inputs.of(" ".join((honours, *elements)), harmless, refuses)
+    metric = "s3_" + re.sub("(?<!^)(?=[A-Z])", "_", name).lower()
+    return S3Operation(name, (method, level, sub_resource), needs or f"s3:{name}", serve, inputs, metric, given)
+
+
+def _nothing_set(root: str, content: str) -> Handle:
+    """Reads a configuration that is always empty."""
 
     async def nothing_set(call: Call) -> Response:
-        return xml_response(xml.nothing_set(root, content))
+        return xml_response(xml.document_of(root, content))
 
-    return lambda on: nothing_set
+    return nothing_set
 
 
-def _none_of(kind: str, sub_resource: str, root: str) -> tuple[Row, ...]:
+def _none_of(kind: str, sub_resource: str, root: str) -> tuple[S3Operation, ...]:
     """The rows that list, read and delete configurations with ids, of a kind that no bucket can have."""
     name, place = f"{kind}Configuration", f"bucket {sub_resource}"
-    empty, absent = _nothing_set(root, "<IsTruncated>false</IsTruncated>"), _unset(s3_errors.NoSuchConfiguration)
+    empty = _nothing_set(root, "<IsTruncated>false</IsTruncated>")
+    absent = shown(lambda _: None, s3_errors.NoSuchConfiguration)
     return (
-        row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(NO_PAGES,), needs=f"s3:Get{name}"),
+        row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(input_policy.NO_PAGES,), needs=f"s3:Get{name}"),
         row(f"GetBucket{name}", f"GET {place}", absent, "?id", given="?id", needs=f"s3:Get{name}"),
         row(f"DeleteBucket{name}", f"DELETE {place}", absent, "?id", needs=f"s3:Put{name}"),
     )
@@ -87,186 +113,174 @@ _SOURCE: Final = (
     "x-amz-copy-source-if-modified-since x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner "
     + " ".join(sse.SOURCE)
 )
-_ACL: Final = f"{_GRANTS} x-amz-grant-write Owner/ID AccessControlList/Grant/Permission {GRANTEE}ID {GRANTEE}URI"
-_TAGS: Final = "TagSet/Tag/Key TagSet/Tag/Value"
-_CORS_RULE: Final = (
-    "CORSRule/ID CORSRule/AllowedHeader CORSRule/AllowedMethod CORSRule/AllowedOrigin CORSRule/ExposeHeader "
-    "CORSRule/MaxAgeSeconds"
-)
-_ROUTE: Final = "RoutingRules/RoutingRule/"
-_WEBSITE: Final = (
-    "IndexDocument/Suffix ErrorDocument/Key RedirectAllRequestsTo/HostName RedirectAllRequestsTo/Protocol "
-    f"{_ROUTE}Condition/HttpErrorCodeReturnedEquals {_ROUTE}Condition/KeyPrefixEquals {_ROUTE}Redirect/HostName "
-    f"{_ROUTE}Redirect/HttpRedirectCode {_ROUTE}Redirect/Protocol {_ROUTE}Redirect/ReplaceKeyPrefixWith "
-    f"{_ROUTE}Redirect/ReplaceKeyWith"
-)
-_DELETED: Final = f"{BYPASS} Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
-_PART: Final = (
-    "Part/PartNumber Part/ETag Part/ChecksumCRC32 Part/ChecksumCRC32C Part/ChecksumCRC64NVME Part/ChecksumSHA1 "
-    "Part/ChecksumSHA256"
-)
 
-ROWS: Final = (
+OPERATIONS: Final = (
     row(
         "ListBuckets",
         "GET service",
-        lambda on: on.buckets.list,
+        buckets.list_all,
         "?max-buckets ?continuation-token ?prefix ?bucket-region",
-        refuses=(DIRECTORY_BUCKETS,),
+        refuses=(input_policy.DIRECTORY_BUCKETS,),
         needs=OF_ANY_KEY,
     ),
     # -- buckets
     row(
         "CreateBucket",
         "PUT bucket",
-        lambda on: on.buckets.create,
-        f"{_GRANTS} x-amz-grant-write x-amz-object-ownership x-amz-bucket-namespace "
-        "LocationConstraint Tags/Tag/Key Tags/Tag/Value x-amz-bucket-object-lock-enabled",
-        refuses=(IN_DIRECTORIES,),
+        buckets.create,
+        f"{_GRANTS} x-amz-grant-write x-amz-object-ownership x-amz-bucket-namespace x-amz-bucket-object-lock-enabled",
+        body=requests.CreateBucketConfiguration,
+        refuses=(input_policy.IN_DIRECTORIES,),
         needs=OF_ANY_KEY,
     ),
-    row("HeadBucket", "HEAD bucket", lambda on: on.buckets.head, needs="s3:ListBucket"),
-    row("DeleteBucket", "DELETE bucket", lambda on: on.multipart.delete_bucket),
+    row("HeadBucket", "HEAD bucket", buckets.head, needs="s3:ListBucket"),
+    row("DeleteBucket", "DELETE bucket", buckets.delete),
     row(
         "ListObjects",
         "GET bucket",
-        lambda on: on.lists.version_1,
+        lists.objects_v1,
         f"{_PAGE} ?marker ?max-keys",
-        (RESTORED,),
+        harmless=(input_policy.RESTORED,),
         needs="s3:ListBucket",
     ),
     row(
         "ListObjectsV2",
         "GET bucket",
-        lambda on: on.lists.version_2,
+        lists.objects_v2,
         f"{_PAGE} ?max-keys ?continuation-token ?fetch-owner ?start-after",
-        (RESTORED,),
+        harmless=(input_policy.RESTORED,),
         given="?list-type",
         needs="s3:ListBucket",
     ),
     row(
         "ListObjectVersions",
         "GET bucket versions",
-        lambda on: on.lists.versions,
+        lists.versions,
         f"{_PAGE} ?key-marker ?max-keys ?version-id-marker",
-        (RESTORED,),
+        harmless=(input_policy.RESTORED,),
         needs="s3:ListBucketVersions",
     ),
     row(
         "ListMultipartUploads",
         "GET bucket uploads",
-        lambda on: on.multipart.list_uploads,
+        lists.uploads,
         f"{_PAGE} ?key-marker ?max-uploads ?upload-id-marker",
         needs="s3:ListBucketMultipartUploads",
     ),
-    row("GetBucketLocation", "GET bucket location", lambda on: on.buckets.location),
-    row("GetBucketVersioning", "GET bucket versioning", lambda on: on.configuration.versioning),
+    row("GetBucketLocation", "GET bucket location", buckets.get_location),
+    row("GetBucketVersioning", "GET bucket versioning", configuration.get_versioning),
     row(
         "PutBucketVersioning",
         "PUT bucket versioning",
-        lambda on: on.configuration.put_versioning,
-        "Status",
-        (MFA,),
-        (MFA_DELETE,),
+        configuration.put_versioning,
+        body=requests.VersioningConfiguration,
+        harmless=(input_policy.MFA,),
+        refuses=(input_policy.MFA_DELETE,),
     ),
-    row("GetBucketAcl", "GET bucket acl", lambda on: on.permissions.acl),
+    row("GetBucketAcl", "GET bucket acl", permissions.get_acl),
     row(
         "PutBucketAcl",
         "PUT bucket acl",
-        lambda on: on.permissions.put_acl,
-        _ACL,
-        (DISPLAYED,),
-        (GRANTS_BY_MAIL,),
+        permissions.put_acl,
+        f"{_GRANTS} x-amz-grant-write",
+        body=requests.AccessControlPolicy,
+        harmless=(input_policy.DISPLAYED,),
+        refuses=(input_policy.GRANTS_BY_MAIL,),
     ),
-    row("GetBucketPolicy", "GET bucket policy", lambda on: on.permissions.policy),
-    row("PutBucketPolicy", "PUT bucket policy", lambda on: on.permissions.put_policy, "body", (LOCKED_OUT,)),
-    row("DeleteBucketPolicy", "DELETE bucket policy", lambda on: on.permissions.delete_policy),
-    row("GetBucketPolicyStatus", "GET bucket policyStatus", lambda on: on.permissions.policy_status),
+    row("GetBucketPolicy", "GET bucket policy", permissions.get_policy),
+    row("PutBucketPolicy", "PUT bucket policy", permissions.put_policy, "body", harmless=(input_policy.LOCKED_OUT,)),
+    row("DeleteBucketPolicy", "DELETE bucket policy", cleared("policy", "policy_bindings")),
+    row("GetBucketPolicyStatus", "GET bucket policyStatus", permissions.get_policy_status),
     row(
         "GetPublicAccessBlock",
         "GET bucket publicAccessBlock",
-        lambda on: on.permissions.block,
+        shown(lambda its: its.public_access_block, s3_errors.NoSuchPublicAccessBlockConfiguration),
         needs="s3:GetBucketPublicAccessBlock",
     ),
     row(
         "PutPublicAccessBlock",
         "PUT bucket publicAccessBlock",
-        lambda on: on.permissions.put_block,
-        "BlockPublicAcls IgnorePublicAcls BlockPublicPolicy RestrictPublicBuckets",
+        permissions.put_block,
+        body=PublicAccessBlockConfiguration,
         needs="s3:PutBucketPublicAccessBlock",
     ),
     row(
         "DeletePublicAccessBlock",
         "DELETE bucket publicAccessBlock",
-        lambda on: on.permissions.delete_block,
+        cleared("public_access_block"),
         needs="s3:PutBucketPublicAccessBlock",
     ),
-    row("GetBucketOwnershipControls", "GET bucket ownershipControls", lambda on: on.permissions.ownership),
+    row("GetBucketOwnershipControls", "GET bucket ownershipControls", permissions.get_ownership),
     row(
         "PutBucketOwnershipControls",
         "PUT bucket ownershipControls",
-        lambda on: on.permissions.put_ownership,
-        "Rule/ObjectOwnership",
+        permissions.put_ownership,
+        body=requests.OwnershipControls,
     ),
     row(
         "DeleteBucketOwnershipControls",
         "DELETE bucket ownershipControls",
-        lambda on: on.permissions.delete_ownership,
+        cleared("ownership"),
         needs="s3:PutBucketOwnershipControls",
     ),
-    row("GetBucketCors", "GET bucket cors", lambda on: on.configuration.cors, needs="s3:GetBucketCORS"),
-    row("PutBucketCors", "PUT bucket cors", lambda on: on.configuration.put_cors, _CORS_RULE, needs="s3:PutBucketCORS"),
-    row("DeleteBucketCors", "DELETE bucket cors", lambda on: on.configuration.delete_cors, needs="s3:PutBucketCORS"),
+    row("GetBucketCors", "GET bucket cors", configuration.get_cors, needs="s3:GetBucketCORS"),
+    row(
+        "PutBucketCors",
+        "PUT bucket cors",
+        configuration.put_cors,
+        body=requests.CORSConfiguration,
+        needs="s3:PutBucketCORS",
+    ),
+    row("DeleteBucketCors", "DELETE bucket cors", cleared("cors"), needs="s3:PutBucketCORS"),
     row(
         "GetBucketEncryption",
         "GET bucket encryption",
-        lambda on: on.properties.encryption,
+        configuration.get_encryption,
         needs="s3:GetEncryptionConfiguration",
     ),
     row(
         "PutBucketEncryption",
         "PUT bucket encryption",
-        lambda on: on.properties.put_encryption,
-        "Rule/ApplyServerSideEncryptionByDefault/SSEAlgorithm Rule/ApplyServerSideEncryptionByDefault/KMSMasterKeyID "
-        "Rule/BucketKeyEnabled Rule/BlockedEncryptionTypes/EncryptionType",
+        configuration.put_encryption,
+        body=requests.ServerSideEncryptionConfiguration,
         needs="s3:PutEncryptionConfiguration",
     ),
     row(
         "DeleteBucketEncryption",
         "DELETE bucket encryption",
-        lambda on: on.properties.delete_encryption,
+        cleared("encryption"),
         needs="s3:PutEncryptionConfiguration",
     ),
-    row("GetBucketWebsite", "GET bucket website", lambda on: on.properties.website),
-    row("PutBucketWebsite", "PUT bucket website", lambda on: on.properties.put_website, _WEBSITE),
-    row("DeleteBucketWebsite", "DELETE bucket website", lambda on: on.properties.delete_website),
-    row("GetBucketRequestPayment", "GET bucket requestPayment", lambda on: on.properties.payer),
-    row("PutBucketRequestPayment", "PUT bucket requestPayment", lambda on: on.properties.put_payer, "Payer"),
+    row("GetBucketWebsite", "GET bucket website", shown(lambda its: its.website, s3_errors.NoSuchWebsiteConfiguration)),
+    row("PutBucketWebsite", "PUT bucket website", rules.put_website, body=WebsiteConfiguration),
+    row("DeleteBucketWebsite", "DELETE bucket website", cleared("website")),
+    row("GetBucketRequestPayment", "GET bucket requestPayment", configuration.get_payer),
+    row(
+        "PutBucketRequestPayment",
+        "PUT bucket requestPayment",
+        configuration.put_payer,
+        body=requests.RequestPaymentConfiguration,
+    ),
     row(
         "GetBucketAccelerateConfiguration",
         "GET bucket accelerate",
-        lambda on: on.properties.acceleration,
+        configuration.get_acceleration,
         needs="s3:GetAccelerateConfiguration",
     ),
     row(
         "PutBucketAccelerateConfiguration",
         "PUT bucket accelerate",
-        lambda on: on.properties.put_acceleration,
-        "Status",
+        configuration.put_acceleration,
+        body=requests.AccelerateConfiguration,
         needs="s3:PutAccelerateConfiguration",
     ),
-    row("GetBucketTagging", "GET bucket tagging", lambda on: on.configuration.tagging),
-    row("PutBucketTagging", "PUT bucket tagging", lambda on: on.configuration.put_tagging, _TAGS),
-    row(
-        "DeleteBucketTagging",
-        "DELETE bucket tagging",
-        lambda on: on.configuration.delete_tagging,
-        needs="s3:PutBucketTagging",
-    ),
+    row("GetBucketTagging", "GET bucket tagging", configuration.get_tagging),
+    row("PutBucketTagging", "PUT bucket tagging", configuration.put_tagging, body=requests.Tagging),
+    row("DeleteBucketTagging", "DELETE bucket tagging", cleared("tags"), needs="s3:PutBucketTagging"),
     # -- S3 Control
-    row("ListTagsForResource", "GET control", lambda on: on.configuration.resource_tags, ACCOUNT_ID),
-    row("TagResource", "POST control", lambda on: on.configuration.tag, f"{ACCOUNT_ID} Tags/Tag/Key Tags/Tag/Value"),
-    row("UntagResource", "DELETE control", lambda on: on.configuration.untag, f"{ACCOUNT_ID} ?tagKeys"),
+    row("ListTagsForResource", "GET control", configuration.get_resource_tags, ACCOUNT_ID),
+    row("TagResource", "POST control", configuration.tag_resource, ACCOUNT_ID, body=requests.TagResourceRequest),
+    row("UntagResource", "DELETE control", configuration.untag_resource, f"{ACCOUNT_ID} ?tagKeys"),
     # -- configurations that S3 has and this server does not
     *_none_of("Analytics", "analytics", "ListBucketAnalyticsConfigurationResult"),
     *_none_of("IntelligentTiering", "intelligent-tiering", "ListBucketIntelligentTieringConfigurationsOutput"),
@@ -274,98 +288,210 @@ ROWS: Final = (
     *_none_of("Metrics", "metrics", "ListMetricsConfigurationsResult"),
     row("GetBucketAbac", "GET bucket abac", _nothing_set("AbacStatus", "<Status>Disabled</Status>")),
     # -- objects
-    row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(ENCRYPTION_OF_READS,)),
+    row("GetObject", "GET object", objects.get, _READ, refuses=(input_policy.ENCRYPTION_OF_READS,)),
     row(
         "HeadObject",
         "HEAD object",
-        lambda on: on.objects.get,
+        objects.get,
         _READ,
-        refuses=(ENCRYPTION_OF_READS,),
+        refuses=(input_policy.ENCRYPTION_OF_READS,),
         needs="s3:GetObject",
     ),
     row(
         "PutObject",
         "PUT object",
-        lambda on: on.objects.put,
+        objects.put,
         f"body content-length if-match if-none-match {_STORED}",
-        refuses=(APPENDING, EVENT_HOLDS, OTHER_CHECKSUMS),
+        refuses=(input_policy.APPENDING, input_policy.EVENT_HOLDS, input_policy.OTHER_CHECKSUMS),
     ),
     row(
         "CopyObject",
         "PUT object",
-        lambda on: on.objects.copy,
+        objects.copy,
         f"if-match if-none-match {_STORED} {_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive "
         "x-amz-tagging-directive",
-        (NO_ANNOTATIONS,),
-        (EVENT_HOLDS,),
+        harmless=(input_policy.NO_ANNOTATIONS,),
+        refuses=(input_policy.EVENT_HOLDS,),
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
     row(
         "PostObject",
         "POST bucket",
-        lambda on: on.posts.post,
+        posts.post,
         f"body x-amz-checksum-algorithm {_STORED}",
-        refuses=(EVENT_HOLDS,),
+        refuses=(input_policy.EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
     row(
         "DeleteObject",
         "DELETE object",
-        lambda on: on.deletes.one,
+        deletes.one,
         f"?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size {BYPASS}",
-        (MFA,),
+        harmless=(input_policy.MFA,),
     ),
-    row("DeleteObjects", "POST bucket delete", lambda on: on.deletes.many, _DELETED, (MFA,), needs=OF_EACH),
+    row(
+        "DeleteObjects",
+        "POST bucket delete",
+        deletes.many,
+        BYPASS,
+        body=requests.Delete,
+        harmless=(input_policy.MFA,),
+        needs=OF_EACH,
+    ),
     row(
         "GetObjectAttributes",
         "GET object attributes",
-        lambda on: on.attributes.get,
+        object_attributes.get,
         f"?versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker {_KEY}",
     ),
-    row("GetObjectAcl", "GET object acl", lambda on: on.amendments.acl, "?versionId"),
+    row("GetObjectAcl", "GET object acl", amendments.get_acl, "?versionId"),
     row(
         "PutObjectAcl",
         "PUT object acl",
-        lambda on: on.amendments.put_acl,
-        f"?versionId {_ACL}",
-        (DISPLAYED,),
-        (GRANTS_BY_MAIL,),
+        amendments.put_acl,
+        f"?versionId {_GRANTS} x-amz-grant-write",
+        body=requests.AccessControlPolicy,
+        harmless=(input_policy.DISPLAYED,),
+        refuses=(input_policy.GRANTS_BY_MAIL,),
     ),
     row(
         "SelectObjectContent",
         "POST object select",
-        lambda on: on.queries.select,
+        select.select,
         f"body ?versionId {_KEY} Enabled Start End CompressionType JSON/Type JSON/RecordDelimiter "
         "CSV/RecordDelimiter CSV/FieldDelimiter CSV/QuoteCharacter CSV/QuoteEscapeCharacter CSV/QuoteFields "
         "CSV/FileHeaderInfo CSV/Comments CSV/AllowQuotedRecordDelimiter",
         needs="s3:GetObject",
     ),
-    row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),
-    row("PutObjectTagging", "PUT object tagging", lambda on: on.amendments.put_tags, f"?versionId {_TAGS}"),
-    row("DeleteObjectTagging", "DELETE object tagging", lambda on: on.amendments.delete_tags, "?versionId"),
-    *RULE_ROWS,
+    row("GetObjectTagging", "GET object tagging", amendments.get_tags, "?versionId"),
+    row("PutObjectTagging", "PUT object tagging", amendments.put_tags, "?versionId", body=requests.Tagging),
+    row("DeleteObjectTagging", "DELETE object tagging", amendments.delete_tags, "?versionId"),
+    # -- object lock
+    row(
+        "GetObjectLockConfiguration",
+        "GET bucket object-lock",
+        shown(lambda its: its.object_lock, s3_errors.ObjectLockConfigurationNotFound),
+        needs="s3:GetBucketObjectLockConfiguration",
+    ),
+    row(
+        "PutObjectLockConfiguration",
+        "PUT bucket object-lock",
+        rules.put_object_lock,
+        body=ObjectLockConfiguration,
+        harmless=(input_policy.LOCK_TOKEN,),
+        refuses=(input_policy.DEFAULT_EVENT_HOLD,),
+        needs="s3:PutBucketObjectLockConfiguration",
+    ),
+    row("GetObjectRetention", "GET object retention", locks.get_retention, "?versionId"),
+    row(
+        "PutObjectRetention",
+        "PUT object retention",
+        locks.put,
+        f"?versionId {BYPASS}",
+        body=Retention,
+        refuses=(input_policy.EVENT_RETENTION,),
+    ),
+    row("GetObjectLegalHold", "GET object legal-hold", locks.get_legal_hold, "?versionId"),
+    row("PutObjectLegalHold", "PUT object legal-hold", locks.put, "?versionId", body=LegalHold),
+    # -- lifecycle, notifications, access logs, replication
+    row(
+        "GetBucketLifecycleConfiguration",
+        "GET bucket lifecycle",
+        shown(lambda its: its.lifecycle, s3_errors.NoSuchLifecycleConfiguration, rules.LIFECYCLE_HEADERS),
+        needs="s3:GetLifecycleConfiguration",
+    ),
+    row(
+        "PutBucketLifecycleConfiguration",
+        "PUT bucket lifecycle",
+        rules.put_lifecycle,
+        body=LifecycleConfiguration,
+        refuses=(input_policy.OLDER_TRANSITIONS, input_policy.SMALL_TRANSITIONS),
+        needs="s3:PutLifecycleConfiguration",
+    ),
+    row("DeleteBucketLifecycle", "DELETE bucket lifecycle", cleared("lifecycle"), needs="s3:PutLifecycleConfiguration"),
+    row(
+        "RestoreObject",
+        "POST object restore",
+        amendments.restore,
+        "?versionId",
+        body=requests.RestoreRequest,
+        harmless=(input_policy.RESTORE_TIERS,),
+        refuses=(input_policy.RESTORE_QUERIES,),
+    ),
+    row(
+        "GetBucketNotificationConfiguration",
+        "GET bucket notification",
+        rules.get_notification,
+        needs="s3:GetBucketNotification",
+    ),
+    row(
+        "PutBucketNotificationConfiguration",
+        "PUT bucket notification",
+        rules.put_notification,
+        " ".join(
+            f"{kind}Configuration/{name}"
+            for kind in ("Topic", "Queue", "CloudFunction")
+            for name in (kind, "Id", "Event", "Filter/S3Key/FilterRule/Name", "Filter/S3Key/FilterRule/Value")
+        ),
+        harmless=(input_policy.TEST_EVENTS,),
+        refuses=(input_policy.EVENT_BRIDGE,),
+        needs="s3:PutBucketNotification",
+    ),
+    row("GetBucketLogging", "GET bucket logging", rules.get_logging),
+    row(
+        "PutBucketLogging",
+        "PUT bucket logging",
+        rules.put_logging,
+        body=BucketLoggingStatus,
+        refuses=(input_policy.LOG_GRANTS,),
+    ),
+    row(
+        "GetBucketReplication",
+        "GET bucket replication",
+        shown(lambda its: its.replication, s3_errors.ReplicationConfigurationNotFound),
+        needs="s3:GetReplicationConfiguration",
+    ),
+    row(
+        "PutBucketReplication",
+        "PUT bucket replication",
+        rules.put_replication,
+        " ".join(
+            path
+            for path in xml.paths_in(ReplicationConfiguration)
+            if "ObjectSize" not in path and path not in input_policy.MORE_REPLICAS.names
+        ),
+        harmless=(input_policy.LOCK_TOKEN,),
+        refuses=(input_policy.REPLICA_OPTIONS, input_policy.MORE_REPLICAS),
+        needs="s3:PutReplicationConfiguration",
+    ),
+    row(
+        "DeleteBucketReplication",
+        "DELETE bucket replication",
+        cleared("replication"),
+        needs="s3:PutReplicationConfiguration",
+    ),
     # -- uploads in parts
     row(
         "CreateMultipartUpload",
         "POST object uploads",
-        lambda on: on.multipart.create,
+        multipart.create,
         f"{_STORED} x-amz-checksum-algorithm x-amz-checksum-type",
-        refuses=(EVENT_HOLDS,),
+        refuses=(input_policy.EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
     row(
         "UploadPart",
         "PUT object uploadId",
-        lambda on: on.multipart.upload_part,
+        multipart.upload_part,
         f"body content-length ?partNumber ?uploadId {_REPEATED}",
-        refuses=(OTHER_CHECKSUMS,),
+        refuses=(input_policy.OTHER_CHECKSUMS,),
         needs="s3:PutObject",
     ),
     row(
         "UploadPartCopy",
         "PUT object uploadId",
-        lambda on: on.multipart.copy_part,
+        multipart.copy_part,
         f"?partNumber ?uploadId {_SOURCE} x-amz-copy-source-range {_REPEATED}",
         given="x-amz-copy-source",
         needs="s3:PutObject",
@@ -373,22 +499,61 @@ ROWS: Final = (
     row(
         "CompleteMultipartUpload",
         "POST object uploadId",
-        lambda on: on.multipart.complete,
-        f"{_PART} ?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {_REPEATED}",
-        refuses=(OTHER_CHECKSUMS, OTHER_PART_CHECKSUMS),
+        multipart.complete,
+        f"?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {_REPEATED}",
+        body=requests.CompleteMultipartUpload,
+        refuses=(input_policy.OTHER_CHECKSUMS, input_policy.OTHER_PART_CHECKSUMS),
         needs="s3:PutObject",
     ),
     row(
         "ListParts",
         "GET object uploadId",
-        lambda on: on.multipart.list_parts,
+        multipart.list_parts,
         f"?max-parts ?part-number-marker ?uploadId {_KEY}",
         needs="s3:ListMultipartUploadParts",
     ),
-    row(
-        "AbortMultipartUpload",
-        "DELETE object uploadId",
-        lambda on: on.multipart.abort,
-        "?uploadId x-amz-if-match-initiated-time",
-    ),
+    row("AbortMultipartUpload", "DELETE object uploadId", multipart.abort, "?uploadId x-amz-if-match-initiated-time"),
 )
+
+
+_AT: Final[dict[Place, tuple[S3Operation, ...]]] = {
+    row.place: tuple(
+        sorted((other for other in OPERATIONS if other.place == row.place), key=lambda other: not other.given)
+    )
+    for row in OPERATIONS
+}
+_NOT_OFFERED: Final = frozenset((
+    "annotation", "append", "encryptionConfiguration",
+    "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
+    "metadataTable", "partNumber", "renameObject", "session", "torrent",
+))  # fmt: skip
+SUB_RESOURCES: Final = _NOT_OFFERED | {sub_resource for _, _, sub_resource in _AT if sub_resource}
+"""All arguments that select an operation of S3, whether it is offered here or not."""
+_NOT_ALONE: Final = frozenset({"partNumber"})
+"""Arguments that do not select a sub-resource by themselves."""
+
+
+def operation_of(
+    request: Request, about: Target, headers: Mapping[str, str], arguments: Mapping[str, str]
+) -> S3Operation:
+    """The operation that a request asks for. Raises NotImplementedByS3, MethodNotAllowed."""
+    for row in _AT[_place(request, about, arguments)]:
+        if not row.given or row.given in headers or (row.given[0] == "?" and row.given[1:] in arguments):
+            return row
+    raise AssertionError(request.path)
+
+
+def _place(request: Request, about: Target, arguments: Mapping[str, str]) -> Place:
+    level = "service" if about.bucket is None else "bucket" if about.key is None else "object"
+    if control.is_request(request.path, request.headers):
+        level = control.LEVEL
+    given = sorted((arguments.keys() & SUB_RESOURCES) | bare_names(request.query))
+    named = [name for name in given if name not in _NOT_ALONE]
+    sub_resource = named[0] if named else ""
+    place = (request.method, level, sub_resource)
+    if len(named) <= 1 and place in _AT:
+        return place
+    if sub_resource:
+        message = f"{NotImplementedByS3.message} ({request.method} ?{'&'.join(named)})"
+        raise NotImplementedByS3(message[:300])
+    raise MethodNotAllowed(Method=request.method, ResourceType=level.upper())

@@ -13,8 +13,8 @@ from urllib.parse import quote
 from impl.api.s3.object.locks import retention_of
 from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import PUT_BYTES_MAX
-from impl.api.s3.wire import lock_headers, metadata, sse, xml, xml_structs
-from impl.api.s3.wire.text import xml_text
+from impl.api.s3.wire import lock_headers, metadata, sse, xml
+from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart, Tagging
 from impl.config.apis import TargetSettings
 from impl.errors import AmberioError, TargetUnavailable
 from impl.model import Head, stays_in_bucket
@@ -77,11 +77,11 @@ class S3Remote:
     async def amend(self, copy: str, event: Event, version: Head, lock: Lock) -> None:
         """Replace the tags, the retention or the legal hold of a version."""
         if event == "ObjectRetention:Put":
-            sub_resource, document = "retention", xml_structs.write(retention_of(lock))
+            sub_resource, document = "retention", xml.write(retention_of(lock))
         elif event == "ObjectLegalHold:Put":
-            sub_resource, document = "legal-hold", xml_structs.write(LegalHold(lock.hold or "OFF"))
+            sub_resource, document = "legal-hold", xml.write(LegalHold(lock.hold or "OFF"))
         else:
-            sub_resource, document = "tagging", xml.tagging(metadata.tags_of(version.attributes))
+            sub_resource, document = "tagging", xml.write(Tagging(metadata.tags_of(version.attributes)))
         headers = {"content-md5": base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()}
         await self._send("PUT", f"?{sub_resource}=&versionId={quote(copy, safe='')}", headers, Body.of(document))
 
@@ -105,9 +105,8 @@ class S3Remote:
         try:
             for number, span in enumerate(pairwise(cuts), 1):
                 part = await self._send("PUT", f"{upload}&partNumber={number}", {}, _span(content, *span))
-                etag = xml_text(part.headers.get("etag", ""))
-                parts.append(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
-            document = f"<CompleteMultipartUpload>{''.join(parts)}</CompleteMultipartUpload>".encode()
+                parts.append(CompletePart(number, part.headers.get("etag", "").strip('"')))
+            document = xml.write(CompleteMultipartUpload(tuple(parts)))
             return await self._send("POST", upload, {"content-type": "application/xml"}, Body.of(document))
         except AmberioError:
             with suppress(AmberioError):

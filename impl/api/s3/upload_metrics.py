@@ -11,12 +11,12 @@ from typing import Final
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.api.s3.object.multipart import UploadMeter
 from impl.background import BackgroundTask, Job
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
 from impl.node.interface import ObjectNode, Replica
+from impl.services.objects.uploads import UploadMeter
 from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0

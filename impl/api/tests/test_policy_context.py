@@ -12,7 +12,7 @@ from impl.access.condition_keys import KEYS
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.native.rights import BLOBS
 from impl.api.s3.access import OF_ANY_KEY
-from impl.api.s3.operations import ROWS
+from impl.api.s3.operations import OPERATIONS
 from impl.api.s3.tests.face import BUCKET
 from impl.api.s3.tests.test_operations import DOCUMENT, request_with
 from impl.api.tests.faces import Faces, Reply
@@ -64,8 +64,8 @@ def test_a_parameter_that_an_operation_does_not_use_grants_nothing(faces: Faces,
     upload = begin(faces, "alice", {})
     send(faces, "alice", "PUT", K)
     protect(faces, allow("s3:*", ALL, Condition={"Null": {PARAMETERS[parameter]: False}}))
-    for row in ROWS:
-        selects_another = any(other.place == row.place and other.given == parameter for other in ROWS)
+    for row in OPERATIONS:
+        selects_another = any(other.place == row.place and other.given == parameter for other in OPERATIONS)
         if parameter in row.inputs.honoured or selects_another or row.action == OF_ANY_KEY or row.name == "PostObject":
             continue
         request = request_with(row, parameter, "1" if parameter[0] == "?" else f"{NAME}/source")

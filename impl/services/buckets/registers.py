@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.errors import Conflict, NeverWritten
 from impl.model import Stored
-from impl.node.interface import ObjectNode
+from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
@@ -21,24 +21,25 @@ async def read_bucket(node: ObjectNode, name: str) -> Bucket:
     return registers.of_head(name, head)
 
 
-async def write_bucket(node: ObjectNode, bucket: Bucket, etag: str) -> bool:
-    """Write a bucket if its register is still at `bucket.etag` ("": absent). The new `etag` must be unique."""
+async def write_bucket(
+    node: ObjectNode, bucket: Bucket, etag: str, write_id: str | None = None, condition: Condition | None = None
+) -> Written:
+    """Write a bucket with a unique `etag`; by default, only if its register is still at `bucket.etag` ("": absent)."""
     body = registers.body(bucket)
-    written = await node.write(
+    return await node.write(
         registers.path_of(bucket.name),
         Stored(body, (), len(body), etag),
-        condition=Condition("etag_is", bucket.etag) if bucket.etag else Condition("absent"),
-        write_id=None,
+        condition=condition or (Condition("etag_is", bucket.etag) if bucket.etag else Condition("absent")),
+        write_id=write_id,
         content_type="",
         attributes=registers.attributes(bucket),
     )
-    return written.outcome != "refused"
 
 
 async def change_bucket(node: ObjectNode, name: str, edit: Callable[[Bucket], Bucket], etag: str) -> Bucket:
     """Edit a bucket without undoing a concurrent change. Returns it as it was before. Raises NeverWritten, Conflict."""
     for _ in range(TRIES_MAX):
         bucket = await read_bucket(node, name)
-        if await write_bucket(node, edit(bucket), etag):
+        if (await write_bucket(node, edit(bucket), etag)).outcome != "refused":
             return bucket
     raise Conflict(f"the bucket was changed {TRIES_MAX} times meanwhile; try again")

@@ -8,20 +8,26 @@ import msgspec
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
 from impl.environment import Clock
+from impl.errors import Overloaded
 from impl.node.interface import ObjectNode
 from impl.s3_errors import (
     InvalidBucketName,
+    InvalidBucketState,
     NoSuchBucket,
+    OperationAborted,
 )
 from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.registers import write_bucket
 from impl.services.objects.quotas import Quotas
+from impl.services.objects.uploads import UploadRegisters
 from impl.services.objects.writers import Writers
 from impl.services.registers import PathQueues
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import START, Bucket, check_bucket_name
 
 PAGE: Final = 1000
+ATTEMPTS_MAX: Final = 64
+"""How often a change is retried after a conflict with another node."""
 
 
 class Buckets:
@@ -41,6 +47,7 @@ class Buckets:
         self.directory = directory
         self.writers = writers
         self.guard = BucketGuard(node)
+        self.uploads = UploadRegisters(node)
         self.quotas = quotas
         self.changes = PathQueues()
         self.node = node
@@ -54,6 +61,29 @@ class Buckets:
         if head is None or head.deleted:
             raise NoSuchBucket(BucketName=name)
         return self._of_account(registers.of_head(name, head))
+
+    async def change(
+        self, bucket: Bucket, edit: Callable[[Bucket], Bucket], etag: str, write_id: str | None = None
+    ) -> None:
+        """Edit a bucket that was read before, without undoing a concurrent change. The new `etag` must be unique.
+
+        Raises NoSuchBucket, OperationAborted if it was recreated, Overloaded after too many conflicts.
+        """
+        async with self.changes.turn(registers.path_of(bucket.name)) as has_waited:
+            found = await self.require(bucket.name) if has_waited else bucket
+            for _ in range(ATTEMPTS_MAX):
+                if not found.is_same(bucket):
+                    raise OperationAborted()
+                _check_versioning(changed := edit(found))
+                if (await write_bucket(self.node, changed, etag, write_id)).outcome != "refused":
+                    return
+                found = await self.require(bucket.name)
+        raise Overloaded(f"the bucket {bucket.name!r} is being changed too often; try again")
+
+    async def delete(self, bucket: Bucket, token: str) -> None:
+        """Delete an empty bucket, and then its uploads. See `BucketGuard.delete`."""
+        await self.guard.delete(bucket.name, token, bucket.creation_id)
+        await self.uploads.end_all(bucket)
 
     async def adopt(self, name: str) -> bool:
         """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
@@ -90,3 +120,11 @@ class Buckets:
     def _of_account(self, bucket: Bucket) -> Bucket:
         account = self.account_of(bucket.owner)
         return bucket if account == bucket.owner else msgspec.structs.replace(bucket, owner=account)
+
+
+def _check_versioning(bucket: Bucket) -> None:
+    """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
+    if bucket.documents.object_lock is not None and not bucket.is_versioned:
+        raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
+    if bucket.documents.replication is not None and not bucket.is_versioned:
+        raise InvalidBucketState("Versioning must be Enabled on a bucket with a replication configuration.")

@@ -18,6 +18,7 @@ from impl.access.principal import Bindings
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.s3_errors import InvalidBucketName, InvalidRequest
 from impl.services.rules.access_logs import LoggingEnabled
+from impl.services.rules.elements import Element, Stripped
 from impl.services.rules.lifecycle import LifecycleConfiguration
 from impl.services.rules.notification import NotificationConfiguration
 from impl.services.rules.object_lock import ObjectLockConfiguration
@@ -49,20 +50,20 @@ _RESERVED_STARTS: Final = ("xn--", "sthree-", "amzn-s3-demo-")
 _RESERVED_ENDS: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 
 
-class Tag(msgspec.Struct, frozen=True):
+class Tag(Element, frozen=True):
     key: str
     value: str
 
 
-class CorsRule(msgspec.Struct, frozen=True):
+class CorsRule(Element, frozen=True):
     """What pages of other origins may do. Origins and headers may contain one `*` each."""
 
-    allowed_origins: tuple[str, ...]
-    allowed_methods: tuple[str, ...]
-    allowed_headers: tuple[str, ...] = ()
-    expose_headers: tuple[str, ...] = ()
-    max_age_s: int | None = None
-    id: str | None = None
+    allowed_origins: tuple[Stripped, ...] = msgspec.field(name="AllowedOrigin")
+    allowed_methods: tuple[Stripped, ...] = msgspec.field(name="AllowedMethod")
+    allowed_headers: tuple[Stripped, ...] = msgspec.field(name="AllowedHeader", default=())
+    expose_headers: tuple[Stripped, ...] = msgspec.field(name="ExposeHeader", default=())
+    max_age_s: Annotated[int, msgspec.Meta(ge=0, le=2**31)] | None = msgspec.field(name="MaxAgeSeconds", default=None)
+    id: str | None = msgspec.field(name="ID", default=None)
 
 
 class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -149,6 +150,10 @@ class Bucket(msgspec.Struct, frozen=True):
         """A value that changes with the settings that decide who may act here, and whether deletes are final."""
         policy = self.documents.policy, self.documents.policy_bindings
         return self.owner, self.acl, policy, self.blocked, self.has_acls, self.versioning
+
+    def with_documents(self, **changed: object) -> "Bucket":
+        """The bucket with these fields of its `documents` replaced."""
+        return msgspec.structs.replace(self, documents=msgspec.structs.replace(self.documents, **changed))
 
     def inherited(self, head: Head) -> bool:
         """Is this a tombstone from before the bucket was created? Its key is the business of a former owner."""

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -11,6 +11,8 @@ from impl.model import Attributes, attribute
 
 DAY_MS: Final = 86_400_000
 Status = Literal["Enabled", "Disabled"]
+Stripped = Annotated[str, msgspec.Meta(extra={"read": str.strip})]
+"""Text around which white space does not count."""
 
 
 class Element(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -31,7 +33,7 @@ class Subject:
         return dict(parse_qsl(attribute(self.attributes, "x-amz-tagging"), keep_blank_values=True))
 
 
-class Tag(Element, frozen=True):
+class FilterTag(Element, frozen=True):
     """A tag that a version must have."""
 
     key: str
@@ -42,7 +44,7 @@ class Conditions(Element, frozen=True):
     """What a version must all satisfy. Sizes are in bytes, and exclusive."""
 
     prefix: str | None = None
-    tag: tuple[Tag, ...] = ()
+    tag: tuple[FilterTag, ...] = ()
     object_size_greater_than: int | None = None
     object_size_less_than: int | None = None
 

@@ -7,44 +7,41 @@ from string import punctuation
 from typing import Annotated, Literal, NamedTuple
 from urllib.parse import quote
 
-import msgspec
 from msgspec import Meta
+
+from impl.services.rules.elements import Element
 
 Host = Annotated[str, Meta(pattern=r"\A[!-~]{1,1024}\Z")]
 Scheme = Literal["http", "https"]
 
 
-class _Element(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
-    pass
-
-
-class IndexDocument(_Element, frozen=True):
+class IndexDocument(Element, frozen=True):
     """What is appended to a request for a folder."""
 
     suffix: str
 
 
-class ErrorDocument(_Element, frozen=True):
+class ErrorDocument(Element, frozen=True):
     """The page that is sent with a status of 4xx."""
 
     key: Annotated[str, Meta(min_length=1)]
 
 
-class Elsewhere(_Element, frozen=True):
+class Elsewhere(Element, frozen=True):
     """The host that gets all requests."""
 
     host_name: Host
     protocol: Scheme | None = None
 
 
-class Condition(_Element, frozen=True):
+class Condition(Element, frozen=True):
     """When a rule applies: before the object is read, or, with an error code, after that has failed."""
 
     key_prefix_equals: str | None = None
     http_error_code_returned_equals: Annotated[int, Meta(ge=400, le=599)] | None = None
 
 
-class Redirect(_Element, frozen=True):
+class Redirect(Element, frozen=True):
     """What a rule changes of the URL."""
 
     protocol: Scheme | None = None
@@ -54,17 +51,15 @@ class Redirect(_Element, frozen=True):
     http_redirect_code: Literal[301, 302, 303, 305, 307, 308] | None = None
 
 
-class RoutingRule(_Element, frozen=True):
+class RoutingRule(Element, frozen=True):
     """A redirect; without a condition, of every request."""
 
     redirect: Redirect
     condition: Condition | None = None
 
 
-class RoutingRules(_Element, frozen=True):
-    """The first rule that matches applies."""
-
-    routing_rule: Annotated[tuple[RoutingRule, ...], Meta(max_length=50)]
+RoutingRules = Annotated[tuple[RoutingRule, ...], Meta(min_length=1, max_length=50, extra={"item": "RoutingRule"})]
+"""The first rule that matches applies."""
 
 
 class Page(NamedTuple):
@@ -75,7 +70,7 @@ class Page(NamedTuple):
     key: str
 
 
-class WebsiteConfiguration(_Element, frozen=True):
+class WebsiteConfiguration(Element, frozen=True):
     """Either a redirect of all requests, or an index document and the rest."""
 
     redirect_all_requests_to: Elsewhere | None = None
@@ -88,9 +83,9 @@ class WebsiteConfiguration(_Element, frozen=True):
         """All redirects, in order."""
         if (elsewhere := self.redirect_all_requests_to) is not None:
             return (RoutingRule(Redirect(elsewhere.protocol, elsewhere.host_name)),)
-        return self.routing_rules.routing_rule if self.routing_rules else ()
+        return self.routing_rules or ()
 
-    def fault(self) -> str | None:
+    def why_invalid(self) -> str | None:
         """Why S3 would refuse it, in S3's words."""
         if self.redirect_all_requests_to is not None:
             has_more = self.index_document or self.error_document or self.routing_rules

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -9,12 +10,13 @@ import msgspec
 from impl.access.arns import S3_ARN, account_id
 from impl.access.authorizer import Authorizer, decide, not_authorized
 from impl.api.http.exchange import Response
-from impl.api.s3.bucket import listing
+from impl.api.s3 import listing
 from impl.api.s3.call import Call, owner_of, xml_response
-from impl.api.s3.wire import acls, shapes, xml, xml_requests
+from impl.api.s3.wire import acls, xml
+from impl.api.s3.wire.requests import CreateBucketConfiguration
+from impl.api.s3.wire.responses import BucketEntry, ListAllMyBucketsResult
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
-from impl.model import Stored
-from impl.node.interface import Written
+from impl.api.s3.wire.text import xml_text
 from impl.protocol.change import Condition
 from impl.s3_errors import (
     BucketAlreadyExists,
@@ -23,8 +25,7 @@ from impl.s3_errors import (
     InvalidArgument,
     InvalidBucketName,
 )
-from impl.services.buckets.service import Buckets
-from impl.services.rules import bucket as registers
+from impl.services.buckets.registers import write_bucket
 from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
@@ -33,118 +34,111 @@ _OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
 _ABSENT: Final = Condition("absent")
 
 
-class BucketOperations:
-    """The buckets of the cluster, and the operations on them."""
-
-    def __init__(self, buckets: Buckets) -> None:
-        self._buckets = buckets
-        self._node, self._clock, self._region = buckets.node, buckets.clock, buckets.region
-
-    async def create(self, call: Call) -> Response:
-        """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_made_again`."""
-        name = call.bucket
-        self._check_namespace(call)
-        if await self._node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
-            await self._buckets.adopt(name)
-        configuration = xml_requests.create_bucket_configuration(await call.document(required=False))
-        region = configuration.location
-        if region not in (None, self._region):
-            raise IllegalLocationConstraintException(
-                f"The {region[:64]} location constraint is incompatible for the region specific endpoint this request "
-                f"was sent to; this cluster is {self._region}."
-            )
-        owner = call.verified.identity.owner
-        now_ms = self._clock.now_ms()
-        creation_id = f"{now_ms:x}-{call.request.request_id}"
-        documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
-        bucket = Bucket(name, now_ms, owner, self._region, documents=documents, creation_id=creation_id)
-        bucket = acls.of_new_bucket(call.headers, bucket)
-        if documents.object_lock is not None:
-            bucket = msgspec.structs.replace(bucket, versioning="Enabled")
-        body = registers.body(bucket)
-
-        async def write(condition: Condition) -> Written:
-            return await self._node.write(
-                registers.path_of(name),
-                Stored(body, (), len(body), creation_id),
-                condition=condition,
-                write_id=call.write_id(region, bucket.acl, bucket.documents),
-                content_type="",
-                attributes=registers.attributes(bucket),
-            )
-
-        written = await (write(_ABSENT) if call.may_all else self._buckets.guard.create_empty(name, write))
-        if written.outcome == "refused":
-            await self._made_again(bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
-        call.request.written = written
-        return Response(200, (("Location", f"/{name}"),))
-
-    def _check_namespace(self, call: Call) -> None:
-        """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
-        namespace = call.headers.get(_NAMESPACE, "global")
-        if namespace not in ("global", "account-regional"):
-            raise InvalidArgument(f"{_NAMESPACE} must be global or account-regional", ArgumentName=_NAMESPACE)
-        suffix = f"-{account_id(call.verified.identity.owner)}-{self._region}-an"
-        if (namespace != "global" or _OF_AN_ACCOUNT.search(call.bucket)) and not call.bucket.endswith(suffix):
-            raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
-
-    async def _made_again(self, wanted: Bucket, has_acl: bool) -> None:
-        """For an existing bucket: raises BucketAlreadyExists, or BucketAlreadyOwnedByYou for one's own.
-
-        In us-east-1 S3 answers 200 for one's own bucket, and tools rely on it. So do we in that region, unless the
-        request asks for something that the bucket does not have.
-        """
-        there = await self._buckets.require(wanted.name)
-        if there.owner != wanted.owner:
-            raise BucketAlreadyExists(BucketName=wanted.name)
-        has_all = (not has_acl or there.acl == wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
-        has_all &= wanted.documents.object_lock is None or there.documents.object_lock is not None
-        has_all &= wanted.documents.ownership in ("", there.documents.ownership)
-        if self._region != "us-east-1" or not has_all:
-            raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
-
-    async def head(self, call: Call) -> Response:
-        """HeadBucket."""
-        bucket = call.found
-        return Response(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
-
-    async def list(self, call: Call) -> Response:
-        """ListBuckets: the buckets that the requester owns, all or a page of them."""
-        arguments = call.arguments
-        prefix = arguments.get("prefix", "")
-        after = listing.decode_token(arguments["continuation-token"]) if arguments.get("continuation-token") else None
-        most = None
-        if "max-buckets" in arguments:
-            most = listing.max_entries("max-buckets", arguments["max-buckets"])
-            if not most:
-                raise InvalidArgument("max-buckets must be between 1 and 10000", ArgumentName="max-buckets")
-        identity = call.verified.identity
-        buckets, more = await self._buckets.listed(prefix, after, most, self._shown_to(call))
-        if arguments.get("bucket-region", self._region) != self._region:
-            buckets, more = (), False
-        token = listing.encode_token(buckets[-1].name) if more else None
-        entries = [shapes.BucketEntry(bucket.name, bucket.created_ms, bucket.region) for bucket in buckets]
-        listed = shapes.ListedBuckets(owner_of(identity.owner), entries, prefix or None, token)
-        return xml_response(xml.list_buckets(listed))
-
-    def _shown_to(self, call: Call) -> Callable[[Bucket], bool]:
-        """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
-        identity = call.verified.identity
-        properties = msgspec.structs.replace(call.properties, parameters={})  # its prefix is not one of keys
-        if call.may_all:
-            return lambda bucket: True
-        verdict = decide(identity, "s3:ListAllMyBuckets", f"{S3_ARN}*", properties)
-        if verdict.outcome == "explicitDeny":
-            raise not_authorized(identity.principal, identity.owner, verdict)
-        return lambda bucket: (
-            bucket.owner == identity.owner
-            and (bool(verdict) or Authorizer(identity, bucket, properties, may_all=False).may("s3:ListBucket"))
+async def create(call: Call) -> Response:
+    """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_check_existing`."""
+    name = call.bucket
+    _check_namespace(call)
+    if await call.node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
+        await call.buckets.adopt(name)
+    configuration = await call.read(CreateBucketConfiguration, CreateBucketConfiguration())
+    region = configuration.location_constraint
+    if region not in (None, call.buckets.region):
+        raise IllegalLocationConstraintException(
+            f"The {region[:64]} location constraint is incompatible for the region specific endpoint this request "
+            f"was sent to; this cluster is {call.buckets.region}."
         )
+    owner = call.verified.identity.owner
+    now_ms = call.backend.clock.now_ms()
+    creation_id = f"{now_ms:x}-{call.request.request_id}"
+    documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
+    bucket = Bucket(name, now_ms, owner, call.buckets.region, documents=documents, creation_id=creation_id)
+    bucket = acls.of_new_bucket(call.headers, bucket)
+    if documents.object_lock is not None:
+        bucket = msgspec.structs.replace(bucket, versioning="Enabled")
+    write = partial(write_bucket, call.node, bucket, creation_id, call.write_id(region, bucket.acl, bucket.documents))
+    written = await (write(_ABSENT) if call.may_all else call.buckets.guard.create_empty(name, write))
+    if written.outcome == "refused":
+        await _check_existing(call, bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
+    call.request.written = written
+    return Response(200, (("Location", f"/{name}"),))
 
-    async def location(self, call: Call) -> Response:
-        """GetBucketLocation. An empty location means us-east-1."""
-        region = call.found.region
-        return xml_response(xml.location_constraint(region))
+
+def _check_namespace(call: Call) -> None:
+    """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
+    namespace = call.headers.get(_NAMESPACE, "global")
+    if namespace not in ("global", "account-regional"):
+        raise InvalidArgument(f"{_NAMESPACE} must be global or account-regional", ArgumentName=_NAMESPACE)
+    suffix = f"-{account_id(call.verified.identity.owner)}-{call.buckets.region}-an"
+    if (namespace != "global" or _OF_AN_ACCOUNT.search(call.bucket)) and not call.bucket.endswith(suffix):
+        raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
+
+
+async def _check_existing(call: Call, wanted: Bucket, has_acl: bool) -> None:
+    """For an existing bucket: raises BucketAlreadyExists, or BucketAlreadyOwnedByYou for one's own.
+
+    In us-east-1 S3 answers 200 for one's own bucket, and tools rely on it. So do we in that region, unless the
+    request asks for something that the bucket does not have.
+    """
+    there = await call.buckets.require(wanted.name)
+    if there.owner != wanted.owner:
+        raise BucketAlreadyExists(BucketName=wanted.name)
+    has_all = (not has_acl or there.acl == wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
+    has_all &= wanted.documents.object_lock is None or there.documents.object_lock is not None
+    has_all &= wanted.documents.ownership in ("", there.documents.ownership)
+    if call.buckets.region != "us-east-1" or not has_all:
+        raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
+
+
+async def delete(call: Call) -> Response:
+    """DeleteBucket, if it is empty."""
+    await call.buckets.delete(call.found, call.request.request_id)
+    return Response(204)
+
+
+async def head(call: Call) -> Response:
+    """HeadBucket."""
+    bucket = call.found
+    return Response(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
+
+
+async def list_all(call: Call) -> Response:
+    """ListBuckets: the buckets that the requester owns, all or a page of them."""
+    arguments = call.arguments
+    prefix = arguments.get("prefix", "")
+    after = listing.decode_token(arguments["continuation-token"]) if arguments.get("continuation-token") else None
+    most = None
+    if "max-buckets" in arguments:
+        most = listing.max_entries("max-buckets", arguments["max-buckets"])
+        if not most:
+            raise InvalidArgument("max-buckets must be between 1 and 10000", ArgumentName="max-buckets")
+    identity = call.verified.identity
+    buckets, more = await call.buckets.listed(prefix, after, most, _shown_to(call))
+    if arguments.get("bucket-region", call.buckets.region) != call.buckets.region:
+        buckets, more = (), False
+    token = listing.encode_token(buckets[-1].name) if more else None
+    entries = [BucketEntry(bucket.name, bucket.created_ms, bucket.region) for bucket in buckets]
+    return xml_response(ListAllMyBucketsResult(owner_of(identity.owner), entries, prefix or None, token))
+
+
+def _shown_to(call: Call) -> Callable[[Bucket], bool]:
+    """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
+    identity = call.verified.identity
+    properties = msgspec.structs.replace(call.properties, parameters={})  # its prefix is not one of keys
+    if call.may_all:
+        return lambda bucket: True
+    verdict = decide(identity, "s3:ListAllMyBuckets", f"{S3_ARN}*", properties)
+    if verdict.outcome == "explicitDeny":
+        raise not_authorized(identity.principal, identity.owner, verdict)
+    return lambda bucket: (
+        bucket.owner == identity.owner
+        and (bool(verdict) or Authorizer(identity, bucket, properties, may_all=False).may("s3:ListBucket"))
+    )
+
+
+async def get_location(call: Call) -> Response:
+    """GetBucketLocation. An empty location means us-east-1."""
+    region = call.found.region
+    return xml_response(xml.document_of("LocationConstraint", "" if region == "us-east-1" else xml_text(region)))
 
 
 def _object_lock(call: Call) -> ObjectLockConfiguration | None:

@@ -1,160 +1,176 @@
-"""The configuration of a bucket: versioning, CORS rules and tags.
+"""The configuration of a bucket: versioning, CORS rules, tags, default encryption, payer and acceleration.
 
 All of it is in the bucket's register. A change reads the bucket and writes it back conditionally, so concurrent changes
 never undo each other.
 """
 
 from collections.abc import Callable
-from typing import Final
+from functools import partial
 
 import msgspec
 
 from impl.access.arns import account_id
 from impl.access.authorizer import check_owner
-from impl.api.http.exchange import Response
-from impl.api.s3.call import Call, xml_response
-from impl.api.s3.wire import control, xml, xml_requests
-from impl.api.s3.wire.cors import check_rules
+from impl.api.http.exchange import HeaderPairs, Response
+from impl.api.s3.call import Call, Handle, xml_response
+from impl.api.s3.cors import check_rules
+from impl.api.s3.wire import control
+from impl.api.s3.wire.requests import (
+    AccelerateConfiguration,
+    CORSConfiguration,
+    RequestPaymentConfiguration,
+    ServerSideEncryptionConfiguration,
+    Tagging,
+    TagResourceRequest,
+    VersioningConfiguration,
+)
+from impl.api.s3.wire.responses import ListTagsForResourceResult
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
-from impl.environment import Clock
-from impl.errors import Overloaded
-from impl.model import Stored
-from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition
 from impl.s3_errors import (
-    InvalidBucketState,
+    IllegalVersioningConfigurationException,
     NoSuchCORSConfiguration,
     NoSuchTagSet,
-    OperationAborted,
+    NotImplementedByS3,
+    S3Error,
+    ServerSideEncryptionConfigurationNotFound,
 )
-from impl.services.buckets.service import Buckets
-from impl.services.rules import bucket as registers
-from impl.services.rules.bucket import Bucket, Tag
-
-TRIES_MAX: Final = 64
-"""How often a change is retried after a conflict with another node."""
-
-Edit = Callable[[Bucket], Bucket]
+from impl.services.rules.bucket import NO_DOCUMENTS, Bucket, Documents, Tag
 
 
-class Configuration:
-    """The operations on bucket configuration."""
+def shown(
+    select: Callable[[Documents], msgspec.Struct | None], missing: type[S3Error], headers: HeaderPairs = ()
+) -> Handle:
+    """The handler that returns one of a bucket's documents as it is stored."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock) -> None:
-        self._node = node
-        self._buckets = buckets
-        self._clock = clock
+    async def get(call: Call) -> Response:
+        if (document := select(call.found.documents)) is None:
+            raise missing(BucketName=call.bucket)
+        return xml_response(document, headers)
 
-    async def versioning(self, call: Call) -> Response:
-        """GetBucketVersioning."""
-        return xml_response(xml.versioning_configuration(call.found.versioning or None))
+    return get
 
-    async def put_versioning(self, call: Call) -> Response:
-        """PutBucketVersioning."""
-        status = xml_requests.versioning_configuration(await call.document())
-        return await self.changed(call, status, lambda bucket: msgspec.structs.replace(bucket, versioning=status))
 
-    async def cors(self, call: Call) -> Response:
-        """GetBucketCors."""
-        if not call.found.documents.cors:
-            raise NoSuchCORSConfiguration(BucketName=call.bucket)
-        return xml_response(xml.cors_configuration(call.found.documents.cors))
+def cleared(*fields: str) -> Handle:
+    """The handler that resets these fields of a bucket's `Documents`."""
+    return partial(put_documents, status=204, **{name: getattr(NO_DOCUMENTS, name) for name in fields})
 
-    async def put_cors(self, call: Call) -> Response:
-        """PutBucketCors."""
-        rules = xml_requests.cors_configuration(await call.document())
-        check_rules(rules)
-        return await self.put_documents(call, 200, cors=rules)
 
-    async def delete_cors(self, call: Call) -> Response:
-        """DeleteBucketCors."""
-        return await self.put_documents(call, 204, cors=())
+async def put_documents(call: Call, status: int, **given: object) -> Response:
+    """Replace these fields of the bucket's `Documents`, and respond with this status."""
+    return await changed(call, given, lambda bucket: bucket.with_documents(**given), status)
 
-    async def tagging(self, call: Call) -> Response:
-        """GetBucketTagging."""
-        if not call.found.documents.tags:
-            raise NoSuchTagSet(BucketName=call.bucket)
-        return xml_response(xml.tagging(call.found.documents.tags))
 
-    async def put_tagging(self, call: Call) -> Response:
-        """PutBucketTagging."""
-        tags = xml_requests.tagging(await call.document(), BUCKET_TAGS_MAX)
-        return await self.put_documents(call, 204, tags=tags)
+async def changed(call: Call, wanted: object, edit: Callable[[Bucket], Bucket], status: int = 200) -> Response:
+    """Change the bucket; a retry is recognised by `wanted`. Raises the errors of `Buckets.change`."""
+    etag = f"{call.backend.clock.now_ms():x}-{call.request.request_id}"
+    await call.buckets.change(call.found, edit, etag, call.write_id(wanted))
+    return Response(status)
 
-    async def delete_tagging(self, call: Call) -> Response:
-        """DeleteBucketTagging."""
-        return await self.put_documents(call, 204, tags=())
 
-    async def resource_tags(self, call: Call) -> Response:
-        """ListTagsForResource."""
-        _check_account(call)
-        return xml_response(xml.resource_tags(call.found.documents.tags))
+async def get_versioning(call: Call) -> Response:
+    """GetBucketVersioning."""
+    return xml_response(VersioningConfiguration(call.found.versioning or None))
 
-    async def tag(self, call: Call) -> Response:
-        """TagResource: adds or replaces some tags, and keeps the others."""
-        added = xml_requests.tag_resource(await call.document())
-        return await self._change_tags(call, tuple(tag.key for tag in added), added)
 
-    async def untag(self, call: Call) -> Response:
-        """UntagResource."""
-        return await self._change_tags(call, control.tag_keys(call.request.query), ())
+async def put_versioning(call: Call) -> Response:
+    """PutBucketVersioning."""
+    if (status := (await call.read(VersioningConfiguration)).status) is None:
+        raise IllegalVersioningConfigurationException()
+    return await changed(call, status, lambda bucket: msgspec.structs.replace(bucket, versioning=status))
 
-    async def _change_tags(self, call: Call, removed: tuple[str, ...], added: tuple[Tag, ...]) -> Response:
-        def edit(bucket: Bucket) -> Bucket:
-            kept = (tag for tag in bucket.documents.tags if tag.key not in removed)
-            documents = msgspec.structs.replace(bucket.documents, tags=check_tags((*kept, *added), BUCKET_TAGS_MAX))
-            return msgspec.structs.replace(bucket, documents=documents)
 
-        _check_account(call)
-        return await self.changed(call, (removed, added), edit, 204)
+async def get_cors(call: Call) -> Response:
+    """GetBucketCors."""
+    if not call.found.documents.cors:
+        raise NoSuchCORSConfiguration(BucketName=call.bucket)
+    return xml_response(CORSConfiguration(call.found.documents.cors))
 
-    async def put_documents(self, call: Call, status: int, **given: object) -> Response:
-        """Replace these fields of the bucket's `Documents`, and answer with this status."""
 
-        def edit(bucket: Bucket) -> Bucket:
-            documents = msgspec.structs.replace(bucket.documents, **given)
-            return msgspec.structs.replace(bucket, documents=documents)
+async def put_cors(call: Call) -> Response:
+    """PutBucketCors."""
+    rules = (await call.read(CORSConfiguration)).rules
+    check_rules(rules)
+    return await put_documents(call, 200, cors=rules)
 
-        return await self.changed(call, given, edit, status)
 
-    async def changed(self, call: Call, wanted: object, edit: Edit, status: int = 200) -> Response:
-        """Change the bucket. Raises OperationAborted if it was recreated, Overloaded after too many conflicts."""
-        async with self._buckets.changes.turn(registers.path_of(call.bucket)) as has_waited:
-            found = await self._buckets.require(call.bucket) if has_waited else call.found
-            return await self._changed_in_turn(call, found, call.write_id(wanted), edit, status)
+async def get_tagging(call: Call) -> Response:
+    """GetBucketTagging."""
+    if not call.found.documents.tags:
+        raise NoSuchTagSet(BucketName=call.bucket)
+    return xml_response(Tagging(call.found.documents.tags))
 
-    async def _changed_in_turn(
-        self, call: Call, found: Bucket, write_id: str | None, edit: Edit, status: int
-    ) -> Response:
-        for _ in range(TRIES_MAX):
-            if not found.is_same(call.found):
-                raise OperationAborted()
-            changed = edit(found)
-            _check_versioning(changed)
-            body = registers.body(changed)
-            written = await self._node.write(
-                registers.path_of(found.name),
-                Stored(body, (), len(body), f"{self._clock.now_ms():x}-{call.request.request_id}"),
-                condition=Condition("etag_is", found.etag),
-                write_id=write_id,
-                content_type="",
-                attributes=registers.attributes(changed),
-            )
-            if written.outcome != "refused":
-                return Response(status)
-            found = await self._buckets.require(call.bucket)
-        raise Overloaded(f"the bucket {call.bucket!r} is being changed too often; try again")
+
+async def put_tagging(call: Call) -> Response:
+    """PutBucketTagging."""
+    tags = check_tags((await call.read(Tagging)).tags, BUCKET_TAGS_MAX)
+    return await put_documents(call, 204, tags=tags)
+
+
+async def get_resource_tags(call: Call) -> Response:
+    """ListTagsForResource."""
+    _check_account(call)
+    return xml_response(ListTagsForResourceResult(call.found.documents.tags))
+
+
+async def tag_resource(call: Call) -> Response:
+    """TagResource: adds or replaces some tags, and keeps the others."""
+    added = check_tags((await call.read(TagResourceRequest)).tags, BUCKET_TAGS_MAX)
+    return await _change_tags(call, tuple(tag.key for tag in added), added)
+
+
+async def untag_resource(call: Call) -> Response:
+    """UntagResource."""
+    return await _change_tags(call, control.tag_keys(call.request.query), ())
+
+
+async def _change_tags(call: Call, removed: tuple[str, ...], added: tuple[Tag, ...]) -> Response:
+    def edit(bucket: Bucket) -> Bucket:
+        kept = (tag for tag in bucket.documents.tags if tag.key not in removed)
+        return bucket.with_documents(tags=check_tags((*kept, *added), BUCKET_TAGS_MAX))
+
+    _check_account(call)
+    return await changed(call, (removed, added), edit, 204)
+
+
+async def get_encryption(call: Call) -> Response:
+    """GetBucketEncryption. Unlike at AWS, a new bucket has no default."""
+    if (rule := call.found.documents.encryption) is None:
+        raise ServerSideEncryptionConfigurationNotFound(BucketName=call.bucket)
+    return xml_response(ServerSideEncryptionConfiguration.of(rule))
+
+
+async def put_encryption(call: Call) -> Response:
+    """PutBucketEncryption. It applies to objects and uploads that begin after it."""
+    return await put_documents(call, 200, encryption=(await call.read(ServerSideEncryptionConfiguration)).as_rule())
+
+
+async def get_payer(call: Call) -> Response:
+    """GetBucketRequestPayment."""
+    payment = RequestPaymentConfiguration("Requester" if call.found.documents.requester_pays else "BucketOwner")
+    return xml_response(payment)
+
+
+async def put_payer(call: Call) -> Response:
+    """PutBucketRequestPayment."""
+    payment = await call.read(RequestPaymentConfiguration)
+    return await put_documents(call, 200, requester_pays=payment.payer == "Requester")
+
+
+async def get_acceleration(call: Call) -> Response:
+    """GetBucketAccelerateConfiguration."""
+    is_suspended = call.found.documents.is_acceleration_suspended
+    return xml_response(AccelerateConfiguration("Suspended" if is_suspended else None))
+
+
+async def put_acceleration(call: Call) -> Response:
+    """PutBucketAccelerateConfiguration, to switch it off."""
+    status = (await call.read(AccelerateConfiguration)).status
+    if status == "Enabled":
+        raise NotImplementedByS3("There is no transfer acceleration here; its Status can only be Suspended.")
+    return await put_documents(call, 200, is_acceleration_suspended=status is not None)
 
 
 def _check_account(call: Call) -> None:
     """A request to S3 Control names the bucket's account or, as Terraform's always do, the caller's."""
     if (named := call.headers[control.ACCOUNT_ID]) != account_id(call.verified.identity.owner):
         check_owner(control.ACCOUNT_ID, named, call.found.owner)
-
-
-def _check_versioning(bucket: Bucket) -> None:
-    """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
-    if bucket.documents.object_lock is not None and not bucket.is_versioned:
-        raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
-    if bucket.documents.replication is not None and not bucket.is_versioned:
-        raise InvalidBucketState("Versioning must be Enabled on a bucket with a replication configuration.")

@@ -5,145 +5,110 @@ from typing import Final
 from impl import s3_errors
 from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
-from impl.api.http.exchange import HeaderPairs, Response
-from impl.api.s3 import documents, input_policy
-from impl.api.s3.bucket.configuration import Configuration
+from impl.api.http.exchange import Response
+from impl.api.s3 import input_policy
+from impl.api.s3.bucket.configuration import put_documents
 from impl.api.s3.call import Call, xml_response
-from impl.api.s3.wire import rule_checks, xml_structs
-from impl.services.buckets.service import Buckets
+from impl.api.s3.wire import rule_checks
 from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
-from impl.services.rules.elements import Element
 from impl.services.rules.lifecycle import LifecycleConfiguration
 from impl.services.rules.notification import NotificationConfiguration
 from impl.services.rules.object_lock import ObjectLockConfiguration
 from impl.services.rules.replication import ReplicationConfiguration
+from impl.services.rules.website import WebsiteConfiguration
 
-_SMALL_TRANSITIONS: Final = ((input_policy.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
+LIFECYCLE_HEADERS: Final = ((input_policy.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
 """Terraform waits until it reads this header back."""
 
 
-class Rules:
-    """The operations on the rules of buckets."""
+async def put_object_lock(call: Call) -> Response:
+    """PutObjectLockConfiguration. It changes no version that exists."""
+    wanted = await call.read(ObjectLockConfiguration)
+    return await put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
-    def __init__(self, configuration: Configuration, buckets: Buckets) -> None:
-        self._buckets = buckets
-        self._configuration = configuration
 
-    async def object_lock(self, call: Call) -> Response:
-        """GetObjectLockConfiguration."""
-        return _shown(call, call.found.documents.object_lock, s3_errors.ObjectLockConfigurationNotFound)
+async def put_lifecycle(call: Call) -> Response:
+    """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
+    wanted = rule_checks.lifecycle(await call.read(LifecycleConfiguration))
+    if any(rule.transition for rule in wanted.rule):
+        if call.node.is_logged(f"{call.bucket}/"):
+            raise s3_errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
+        if call.node.cold_tier is None:
+            raise s3_errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
+        if call.found.is_versioned:
+            raise s3_errors.NotImplementedByS3(f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}.")
+    await put_documents(call, 200, lifecycle=wanted)
+    return Response(200, LIFECYCLE_HEADERS)
 
-    async def put_object_lock(self, call: Call) -> Response:
-        """PutObjectLockConfiguration. It changes no version that exists."""
-        wanted = await documents.read_as(call, ObjectLockConfiguration, input_policy.DEFAULT_EVENT_HOLD)
-        return await self._configuration.put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
-    async def lifecycle(self, call: Call) -> Response:
-        """GetBucketLifecycleConfiguration."""
-        return _shown(call, call.found.documents.lifecycle, s3_errors.NoSuchLifecycleConfiguration, _SMALL_TRANSITIONS)
+async def get_notification(call: Call) -> Response:
+    """GetBucketNotificationConfiguration."""
+    return xml_response(call.found.documents.notification or NotificationConfiguration())
 
-    async def put_lifecycle(self, call: Call) -> Response:
-        """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
-        wanted = rule_checks.lifecycle(
-            await documents.read_as(call, LifecycleConfiguration, input_policy.OLDER_TRANSITIONS)
+
+async def put_notification(call: Call) -> Response:
+    """PutBucketNotificationConfiguration; an empty one switches notifications off."""
+    wanted = rule_checks.notification(await call.read(NotificationConfiguration))
+    for subscription in wanted.subscriptions:
+        _check_target(call, subscription.target, replicas=False)
+    return await put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
+
+
+async def get_logging(call: Call) -> Response:
+    """GetBucketLogging."""
+    return xml_response(BucketLoggingStatus(call.found.documents.logging))
+
+
+async def put_logging(call: Call) -> Response:
+    """PutBucketLogging."""
+    wanted = rule_checks.logging(await call.read(BucketLoggingStatus))
+    if (to := wanted.logging_enabled) is not None:
+        await _check_log_bucket(call, to)
+    return await put_documents(call, 200, logging=to)
+
+
+async def put_replication(call: Call) -> Response:
+    """PutBucketReplication. It applies to changes from now on."""
+    wanted = rule_checks.replication(await call.read(ReplicationConfiguration))
+    if not call.found.is_versioned:
+        raise s3_errors.InvalidRequest(
+            "Versioning must be 'Enabled' on the bucket to apply a replication configuration"
         )
-        if any(rule.transition for rule in wanted.rule):
-            if self._buckets.writers.node.is_logged(f"{call.bucket}/"):
-                raise s3_errors.InvalidStorageClass(
-                    "A logged bucket has no transitions: all of it goes to the archive."
-                )
-            if self._buckets.writers.node.cold_tier is None:
-                raise s3_errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
-            if call.found.is_versioned:
-                raise s3_errors.NotImplementedByS3(
-                    f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}."
-                )
-        await self._configuration.put_documents(call, 200, lifecycle=wanted)
-        return Response(200, _SMALL_TRANSITIONS)
+    _check_target(call, wanted.target, replicas=True)
+    if not _may_all(call):
+        if call.verified.identity.owner != call.found.owner:
+            raise s3_errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
+        role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
+        passed = {"iam:passedtoservice": "s3.amazonaws.com", "iam:associatedresourcearn": resource_of(call.bucket)}
+        require(call.verified.identity, "iam:PassRole", role, call.properties.with_parameters(passed))
+    return await put_documents(call, 200, replication=wanted)
 
-    async def delete_lifecycle(self, call: Call) -> Response:
-        """DeleteBucketLifecycle."""
-        return await self._configuration.put_documents(call, 204, lifecycle=None)
 
-    async def notification(self, call: Call) -> Response:
-        """GetBucketNotificationConfiguration."""
-        return xml_response(xml_structs.write(call.found.documents.notification or NotificationConfiguration()))
+async def put_website(call: Call) -> Response:
+    """PutBucketWebsite."""
+    return await put_documents(call, 200, website=rule_checks.website(await call.read(WebsiteConfiguration)))
 
-    async def put_notification(self, call: Call) -> Response:
-        """PutBucketNotificationConfiguration; an empty one switches notifications off."""
-        wanted = rule_checks.notification(
-            await documents.read_as(call, NotificationConfiguration, input_policy.EVENT_BRIDGE)
-        )
-        for subscription in wanted.subscriptions:
-            self._check_target(call, subscription.target, replicas=False)
-        return await self._configuration.put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
 
-    async def logging(self, call: Call) -> Response:
-        """GetBucketLogging."""
-        return xml_response(xml_structs.write(BucketLoggingStatus(call.found.documents.logging)))
+def _check_target(call: Call, name: str, replicas: bool) -> None:
+    names = [each.name for each in call.buckets.writers.settings.targets if each.serves(call.found.owner, replicas)]
+    if name not in names:
+        start = "arn:aws:iam:::role/" if replicas else "arn:aws:sqs:::"
+        remedy = " or ".join(start + each for each in names) or "one that the operator adds to s3.rules.targets"
+        raise s3_errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
 
-    async def put_logging(self, call: Call) -> Response:
-        """PutBucketLogging."""
-        wanted = rule_checks.logging(await documents.read_as(call, BucketLoggingStatus, input_policy.LOG_GRANTS))
-        if (to := wanted.logging_enabled) is not None:
-            await self._check_log_bucket(call, to)
-        return await self._configuration.put_documents(call, 200, logging=to)
 
-    async def replication(self, call: Call) -> Response:
-        """GetBucketReplication."""
-        return _shown(call, call.found.documents.replication, s3_errors.ReplicationConfigurationNotFound)
-
-    async def put_replication(self, call: Call) -> Response:
-        """PutBucketReplication. It applies to changes from now on."""
-        wanted = rule_checks.replication(
-            await documents.read_as(call, ReplicationConfiguration, input_policy.REPLICA_OPTIONS)
-        )
-        if not call.found.is_versioned:
-            raise s3_errors.InvalidRequest(
-                "Versioning must be 'Enabled' on the bucket to apply a replication configuration"
-            )
-        self._check_target(call, wanted.target, replicas=True)
-        if not _may_all(call):
-            if call.verified.identity.owner != call.found.owner:
-                raise s3_errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
-            role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
-            passed = {"iam:passedtoservice": "s3.amazonaws.com", "iam:associatedresourcearn": resource_of(call.bucket)}
-            require(call.verified.identity, "iam:PassRole", role, call.properties.with_parameters(passed))
-        return await self._configuration.put_documents(call, 200, replication=wanted)
-
-    async def delete_replication(self, call: Call) -> Response:
-        """DeleteBucketReplication."""
-        return await self._configuration.put_documents(call, 204, replication=None)
-
-    def _check_target(self, call: Call, name: str, replicas: bool) -> None:
-        names = [
-            each.name for each in self._buckets.writers.settings.targets if each.serves(call.found.owner, replicas)
-        ]
-        if name not in names:
-            start = "arn:aws:iam:::role/" if replicas else "arn:aws:sqs:::"
-            remedy = " or ".join(start + each for each in names) or "one that the operator adds to s3.rules.targets"
-            raise s3_errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
-
-    async def _check_log_bucket(self, call: Call, to: LoggingEnabled) -> None:
-        """It must have the same owner, and the caller must itself be allowed to write there."""
-        unfit = s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
-        try:
-            bucket = await self._buckets.require(to.target_bucket)
-        except s3_errors.NoSuchBucket:
-            raise unfit from None
-        if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
-            raise unfit
-        authorizer = Authorizer(call.verified.identity, bucket, call.properties, _may_all(call))
-        authorizer.require("s3:PutObject", f"{to.target_prefix}*")
+async def _check_log_bucket(call: Call, to: LoggingEnabled) -> None:
+    """It must have the same owner, and the caller must itself be allowed to write there."""
+    unfit = s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
+    try:
+        bucket = await call.buckets.require(to.target_bucket)
+    except s3_errors.NoSuchBucket:
+        raise unfit from None
+    if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
+        raise unfit
+    authorizer = Authorizer(call.verified.identity, bucket, call.properties, _may_all(call))
+    authorizer.require("s3:PutObject", f"{to.target_prefix}*")
 
 
 def _may_all(call: Call) -> bool:
     return call.authorizer is not None and call.authorizer.may_all
-
-
-def _shown(
-    call: Call, document: Element | None, missing: type[s3_errors.S3Error], headers: HeaderPairs = ()
-) -> Response:
-    if document is None:
-        raise missing(BucketName=call.bucket)
-    return xml_response(xml_structs.write(document), headers)

@@ -12,19 +12,18 @@ import structlog
 from impl.access.actions import action_on
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
-from impl.api.s3 import documents, versions
+from impl.api.s3 import versions
 from impl.api.s3.call import Call, xml_response
 from impl.api.s3.object.objects import refuse, write_condition
-from impl.api.s3.wire import xml, xml_requests
 from impl.api.s3.wire.error_responses import answer as error_response
 from impl.api.s3.wire.names import check_key
-from impl.api.s3.wire.shapes import Deleted, DeleteResult, DeleteTarget, NotDeleted
+from impl.api.s3.wire.requests import Delete, DeleteTarget
+from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
 from impl.errors import AmberioError
 from impl.model import Head
-from impl.node.interface import ObjectNode, Written
+from impl.node.interface import Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
-from impl.services.buckets.service import Buckets
 from impl.services.objects.versions import delete_current
 from impl.services.rules.bucket import object_path
 
@@ -37,90 +36,85 @@ _MODIFIED: Final = "x-amz-if-match-last-modified-time"
 log = structlog.get_logger(__name__)
 
 
-class Deletes:
-    """The operations that delete objects."""
+async def one(call: Call) -> Response:
+    """DeleteObject. Deleting a missing object is no error; with versioning, it adds a delete marker."""
+    target = _target(call)
+    version = versions.requested(call.arguments)
+    written = await _delete(call, target, version, write_condition(call), call.write_id(target))
+    call.request.written = written
+    return Response(204, versions.headers_of_delete(call.found, written, version))
 
-    def __init__(self, node: ObjectNode, buckets: Buckets) -> None:
-        self._node = node
-        self._buckets = buckets
 
-    async def one(self, call: Call) -> Response:
-        """DeleteObject. Deleting a missing object is no error; with versioning, it adds a delete marker."""
-        target = _target(call)
-        version = versions.requested(call.arguments)
-        written = await self._delete(call, target, version, write_condition(call), call.write_id(target))
-        call.request.written = written
-        return Response(204, versions.headers_of_delete(call.found, written, version))
+async def many(call: Call) -> Response:
+    """DeleteObjects: one answer, with a separate outcome for each key."""
+    batch = await call.read(Delete)
+    await call.recheck_bucket()
+    room = asyncio.Semaphore(AT_ONCE_MAX)
+    batch_id = call.write_id(batch.objects)
+    refusals = [await _refusal(call, target) for target in batch.objects]
 
-    async def many(self, call: Call) -> Response:
-        """DeleteObjects: one answer, with a separate outcome for each key."""
-        batch = await documents.read(call, xml_requests.delete)
-        await call.recheck_bucket(self._buckets.guard)
-        room = asyncio.Semaphore(AT_ONCE_MAX)
-        batch_id = call.write_id(batch.objects)
-        refusals = [await _refusal(call, target) for target in batch.objects]
+    async def delete(place: int, target: DeleteTarget, refusal: NotDeleted | None) -> DeletedEntry | NotDeleted:
+        if refusal is not None:
+            return refusal
+        # by position, as several targets may name the same key
+        write_id = None if batch_id is None else f"{batch_id} {place}"
+        async with room:
+            try:
+                return await _delete_member(call, target, write_id)
+            except Exception as error:  # the others have their own outcomes, and may be deleted already
+                return _not_deleted(target, error)
 
-        async def one(place: int, target: DeleteTarget, refusal: NotDeleted | None) -> Deleted | NotDeleted:
-            if refusal is not None:
-                return refusal
-            # by position, as several targets may name the same key
-            write_id = None if batch_id is None else f"{batch_id} {place}"
-            async with room:
-                try:
-                    return await self._delete_member(call, target, write_id)
-                except Exception as error:  # the others have their own outcomes, and may be deleted already
-                    return _not_deleted(target, error)
+    members = enumerate(zip(batch.objects, refusals, strict=True))
+    results = await asyncio.gather(*(delete(place, *member) for place, member in members))
+    deleted = [result for result in results if isinstance(result, DeletedEntry) and not batch.quiet]
+    failed = [result for result in results if isinstance(result, NotDeleted)]
+    return xml_response(DeleteResult(deleted, failed))
 
-        members = enumerate(zip(batch.objects, refusals, strict=True))
-        results = await asyncio.gather(*(one(place, *member) for place, member in members))
-        deleted = [result for result in results if isinstance(result, Deleted) and not batch.quiet]
-        failed = [result for result in results if isinstance(result, NotDeleted)]
-        return xml_response(xml.delete_result(DeleteResult(deleted, failed)))
 
-    async def _delete_member(self, call: Call, target: DeleteTarget, write_id: str | None) -> Deleted:
-        condition = NO_CONDITION
-        if target.etag == "*":
-            condition = Condition("exists")
-        elif target.etag is not None:
-            condition = Condition("etag_is", target.etag)
-        version = None if target.version_id is None else versions.read(target.version_id)
-        written = await self._delete(call, target, version, condition, write_id)
-        marker = versions.marker_of(written)
-        return Deleted(target.key, target.version_id, marker is not None, marker)
+async def _delete_member(call: Call, target: DeleteTarget, write_id: str | None) -> DeletedEntry:
+    condition = NO_CONDITION
+    if target.etag == "*":
+        condition = Condition("exists")
+    elif target.etag is not None:
+        condition = Condition("etag_is", target.etag)
+    version = None if target.version_id is None else versions.read(target.version_id)
+    written = await _delete(call, target, version, condition, write_id)
+    marker = versions.marker_of(written)
+    return DeletedEntry(target.key, target.version_id, True if marker else None, marker)
 
-    async def _delete(
-        self, call: Call, target: DeleteTarget, version: int | None, condition: Condition, write_id: str | None
-    ) -> Written:
-        has_more = target.size_bytes is not None or target.modified_at_s is not None
-        if version is not None and (has_more or condition != NO_CONDITION):
-            raise NotImplementedByS3("A delete that names a version cannot have a condition; leave one of them out.")
-        if not has_more:
-            written = await self._write(call, target.key, version, condition, write_id)
-            refuse(target.key, condition, written)
-            return written
-        for _ in range(TRIES_MAX):
-            path = object_path(call.bucket, target.key)
-            head = call.authorized(path, await self._node.head(path))
-            if recorded(head, write_id) is None:
-                _check(target, condition, head)
-            unchanged = Condition("generation_is", generation=head.generation if head is not None else 0)
-            written = await self._write(call, target.key, version, unchanged, write_id)
-            if written.outcome != "refused":
-                return written
-        raise OperationAborted()
 
-    async def _write(
-        self, call: Call, key: str, version: int | None, condition: Condition, write_id: str | None
-    ) -> Written:
-        path, bucket, node = object_path(call.bucket, key), call.found, call.writer(self._buckets.writers)
-        if version is not None:
-            bypass = call.bypasses_governance(key)
-            call.request.bypasses |= bypass
-            return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
-        written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
-        if written.marker and written.outcome != "refused":
-            await self._buckets.guard.settle(bucket, path, written, call.request.request_id)
+async def _delete(
+    call: Call, target: DeleteTarget, version: int | None, condition: Condition, write_id: str | None
+) -> Written:
+    has_more = target.size_bytes is not None or target.modified_at_s is not None
+    if version is not None and (has_more or condition != NO_CONDITION):
+        raise NotImplementedByS3("A delete that names a version cannot have a condition; leave one of them out.")
+    if not has_more:
+        written = await _write(call, target.key, version, condition, write_id)
+        refuse(target.key, condition, written)
         return written
+    for _ in range(TRIES_MAX):
+        path = object_path(call.bucket, target.key)
+        head = await call.head(path)
+        if recorded(head, write_id) is None:
+            _check(target, condition, head)
+        unchanged = Condition("generation_is", generation=head.generation if head is not None else 0)
+        written = await _write(call, target.key, version, unchanged, write_id)
+        if written.outcome != "refused":
+            return written
+    raise OperationAborted()
+
+
+async def _write(call: Call, key: str, version: int | None, condition: Condition, write_id: str | None) -> Written:
+    path, bucket, node = object_path(call.bucket, key), call.found, call.writer
+    if version is not None:
+        bypass = call.bypasses_governance(key)
+        call.request.bypasses |= bypass
+        return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
+    written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
+    if written.marker and written.outcome != "refused":
+        await call.buckets.guard.settle(bucket, path, written, call.request.request_id)
+    return written
 
 
 async def _refusal(call: Call, target: DeleteTarget) -> NotDeleted | None:

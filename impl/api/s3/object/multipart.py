@@ -10,25 +10,28 @@ from typing import Final
 
 import msgspec
 
-from impl import metrics
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
-from impl.api.s3 import policy_parameters, versions
-from impl.api.s3.bucket import listing
+from impl.api.s3 import listing, policy_parameters, versions
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_response
-from impl.api.s3.object import state_headers
+from impl.api.s3.object import object_keys, objects, state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
-from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse, write_condition
-from impl.api.s3.wire import checksums, lock_headers, metadata, shapes, upload_checksums, xml, xml_requests
+from impl.api.s3.object.objects import PUT_BYTES_MAX, refuse, write_condition
+from impl.api.s3.wire import checksums, lock_headers, metadata, upload_checksums
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
-from impl.api.s3.wire.shapes import CompletePart
+from impl.api.s3.wire.requests import PARTS_MAX, CompleteMultipartUpload, CompletePart, Owner
+from impl.api.s3.wire.responses import (
+    CompleteMultipartUploadResult,
+    CopyPartResult,
+    InitiateMultipartUploadResult,
+    ListPartsResult,
+    PartEntry,
+)
 from impl.config.tiers import UPLOAD_ID_END
-from impl.environment import Clock
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
-from impl.node.interface import Made, ObjectNode
+from impl.node.interface import Made
 from impl.protocol.change import NO_CONDITION, Condition
-from impl.request_scope import parsed, reserve
 from impl.s3_errors import (
     EntityTooLarge,
     EntityTooSmall,
@@ -40,378 +43,269 @@ from impl.s3_errors import (
     NoSuchUpload,
     PreconditionFailed,
 )
-from impl.services.buckets.service import Buckets
 from impl.services.objects.uploads import (
-    UploadRegisters,
     id_start,
     part_number,
     part_path,
-    start_of,
     upload_path,
 )
-from impl.services.objects.versions import metadata_bytes
-from impl.services.rules.bucket import Bucket
 from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
-_PAGE: Final = 1000
-_LISTED_BYTES: Final = 1024
-"""The memory of a listed upload, beside its attributes."""
 _OWNER: Final = "upload-owner"
 _UPLOAD_ONLY: Final = (_OWNER, policy_parameters.UPLOAD_ATTRIBUTE)
 """The attributes of an upload that its object does not get."""
 _ANSWERED: Final = " answered "
 _BEGUN: Final = "x-amz-if-match-initiated-time"
-_ABOVE: Final = "\U0010ffff"
-
-Uploads = Sequence[tuple[str, Head]]
 
 
-class UploadPage(msgspec.Struct, frozen=True):
-    """A page of keys with their uploads."""
+async def create(call: Call) -> Response:
+    """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
+    call.node.check_free_space(call.path)
+    attributes = metadata.of_request(call.headers, call.acl)
+    kind = checksums.of_new_upload(call.headers)
+    bucket = call.found
+    seed = f"{call.node.cluster_id} {call.request.request_id} {call.backend.clock.now_ms()}"
+    upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
+    upload_id += UPLOAD_ID_END if call.node.is_logged(call.path) else ""
+    attributes += lock_headers.of_upload(call.headers)
+    attributes += ((_OWNER, call.verified.identity.owner),)
+    attributes += policy_parameters.upload_attributes(call.properties.parameters)
+    attributes += upload_checksums.of_kind(kind)
+    if (key := (await object_keys.for_write(call)).data_key) is not None:
+        attributes += key.envelope.attributes
+    await call.node.write(
+        upload_path(call.bucket, call.key, upload_id),
+        Stored(b"", (), 0, upload_id),
+        condition=Condition("absent"),
+        write_id=None,
+        content_type=metadata.content_type(call.headers),
+        attributes=attributes,
+    )
+    try:
+        await call.buckets.guard.require_same(bucket)
+    except NoSuchBucket:  # it was deleted meanwhile, perhaps before it could take this upload with it
+        await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
+        raise
+    headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
+    document = InitiateMultipartUploadResult(call.bucket, call.key, upload_id)
+    about = encryption_headers(call, key) + state_headers.of_upload(call, call.backend.clock.now_ms())
+    return xml_response(document, headers + about)
 
-    items: list[tuple[str, Uploads]]
-    next_after: str | None
+
+def initiator_and_owner(call: Call, upload: Head) -> tuple[Owner, Owner]:
+    """The account that began an upload, and the one that will own its object."""
+    initiator = call.buckets.account_of(dict(upload.attributes)[_OWNER])
+    return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or call.found.owner)
 
 
-class UploadMeter:
-    """The parts and the completed uploads that one node has served."""
+async def upload_part(call: Call) -> Response:
+    """UploadPart."""
+    number = _part_number(call)
+    upload = await _upload(call)
+    kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
+    body = call.body(also=kind.algorithm)
+    upload_checksums.check_declared(kind, body.declared)
+    body.check_size(PUT_BYTES_MAX)
+    stored = await _store(call, number, body)
+    headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
+    return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
-    def __init__(self) -> None:
-        self.part_sizes = metrics.UPLOAD_PART_BYTES.series()
-        self.durations = metrics.UPLOAD_SECONDS.series()
+
+async def copy_part(call: Call) -> Response:
+    """UploadPartCopy."""
+    number = _part_number(call)
+    upload = await _upload(call)
+    kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
+    body = await _copied(call, kind.algorithm)
+    stored = await _store(call, number, body)
+    copied = CopyPartResult(call.backend.clock.now_ms(), stored.etag, body.checksum)
+    return xml_response(copied, encryption_headers(call, call.data_key))
 
 
-class Multipart:
-    """The operations on multipart uploads."""
+async def _store(call: Call, number: int, body: CheckedBody) -> Stored:
+    upload_id = call.arguments["uploadId"]
+    await call.buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
+    stored = await call.backend.encryption.store(call.path, body, call.data_key, 0, number)
+    stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
+    await call.node.write(
+        part_path(upload_id, number),
+        stored,
+        condition=NO_CONDITION,
+        write_id=None,
+        content_type="",
+        attributes=(*upload_checksums.of_part(body.checksums), (BODY_SLOT, str(call.node.locate(call.path)[0]))),
+    )
+    try:
+        await _upload(call)
+    except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
+        await call.node.delete(part_path(upload_id, number), condition=NO_CONDITION, write_id=None)
+        raise
+    await call.node.confirm_upload_part(call.path, stored)
+    call.backend.upload_meter.part_sizes.add(stored.size_bytes)
+    return stored
 
-    def __init__(
-        self,
-        node: ObjectNode,
-        buckets: Buckets,
-        objects: Objects,
-        clock: Clock,
-        part_bytes_min: int,
-        *,
-        meter: UploadMeter,
-    ) -> None:
-        self._node = node
-        self.registers = UploadRegisters(node)
-        self._meter = meter
-        self._buckets = buckets
-        self._objects = objects
-        self._keys = objects.keys
-        self._clock = clock
-        self._part_bytes_min = part_bytes_min
 
-    async def create(self, call: Call) -> Response:
-        """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
-        self._node.check_free_space(call.path)
-        attributes = metadata.of_request(call.headers, call.acl)
-        kind = checksums.of_new_upload(call.headers)
-        bucket = call.found
-        seed = f"{self._node.cluster_id} {call.request.request_id} {self._clock.now_ms()}"
-        upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
-        upload_id += UPLOAD_ID_END if self._node.is_logged(call.path) else ""
-        attributes += lock_headers.of_upload(call.headers)
-        attributes += ((_OWNER, call.verified.identity.owner),)
-        attributes += policy_parameters.upload_attributes(call.properties.parameters)
-        attributes += upload_checksums.of_kind(kind)
-        if (key := (await self._keys.for_write(call)).data_key) is not None:
-            attributes += key.envelope.attributes
-        await self._node.write(
-            upload_path(call.bucket, call.key, upload_id),
-            Stored(b"", (), 0, upload_id),
-            condition=Condition("absent"),
-            write_id=None,
-            content_type=metadata.content_type(call.headers),
-            attributes=attributes,
-        )
-        try:
-            await self._buckets.guard.require_same(bucket)
-        except NoSuchBucket:  # it was deleted meanwhile, perhaps before it could take this upload with it
-            await self.registers.end(upload_path(call.bucket, call.key, upload_id))
-            raise
-        headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
-        document = xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id))
-        about = encryption_headers(call, key) + state_headers.of_upload(call, self._clock.now_ms())
-        return xml_response(document, headers + about)
-
-    def _initiator_and_owner(self, bucket: Bucket, upload: Head) -> tuple[shapes.Owner, shapes.Owner]:
-        """The account that began an upload, and the one that will own its object."""
-        initiator = self._buckets.account_of(dict(upload.attributes)[_OWNER])
-        return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or bucket.owner)
-
-    async def upload_part(self, call: Call) -> Response:
-        """UploadPart."""
-        number = _part_number(call)
-        upload = await self._upload(call)
-        kind, call = upload_checksums.kind_of(upload), await self._keys.for_part(call, upload)
-        body = call.body(also=kind.algorithm)
-        upload_checksums.check_declared(kind, body.declared)
-        body.check_size(PUT_BYTES_MAX)
-        stored = await self._store(call, number, body)
-        headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
-        return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
-
-    async def copy_part(self, call: Call) -> Response:
-        """UploadPartCopy."""
-        number = _part_number(call)
-        upload = await self._upload(call)
-        kind, call = upload_checksums.kind_of(upload), await self._keys.for_part(call, upload)
-        body = await self._copied(call, kind.algorithm)
-        stored = await self._store(call, number, body)
-        copied = shapes.Copied(self._clock.now_ms(), stored.etag, body.checksum)
-        return xml_response(xml.copied_part(copied), encryption_headers(call, call.data_key))
-
-    async def _store(self, call: Call, number: int, body: CheckedBody) -> Stored:
-        upload_id = call.arguments["uploadId"]
-        await self._buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
-        stored = await self._keys.encryption.store(call.path, body, call.data_key, 0, number)
-        stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
-        await self._node.write(
-            part_path(upload_id, number),
-            stored,
-            condition=NO_CONDITION,
-            write_id=None,
-            content_type="",
-            attributes=(*upload_checksums.of_part(body.checksums), (BODY_SLOT, str(self._node.locate(call.path)[0]))),
-        )
-        try:
-            await self._upload(call)
-        except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
-            await self._node.delete(part_path(upload_id, number), condition=NO_CONDITION, write_id=None)
-            raise
-        await self._node.confirm_upload_part(call.path, stored)
-        self._meter.part_sizes.add(stored.size_bytes)
-        return stored
-
-    async def _copied(self, call: Call, algorithm: Algorithm | None) -> CheckedBody:
-        _, source = await self._objects.source(call)
-        head = source.head
-        span: tuple[int, int] = (0, head.size_bytes)
-        if (header := call.headers.get("x-amz-copy-source-range")) is not None:
-            found = conditions.byte_range(header, head.size_bytes)
-            if found is None or header.strip().startswith("bytes=-") or header.strip().endswith("-"):
-                raise InvalidArgument(
-                    "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are "
-                    "the zero-based offsets of the first and last bytes to copy",
-                    ArgumentName="x-amz-copy-source-range",
-                    ArgumentValue=header[:200],
-                )
-            if found == "unsatisfiable" or found[1] != int(header.rpartition("-")[2]) + 1:
-                raise InvalidRange(ActualObjectSize=head.size_bytes, RangeRequested=header[:100])
-            span = found
-        if span[1] - span[0] > PUT_BYTES_MAX:
-            raise EntityTooLarge(ProposedSize=span[1] - span[0], MaxSizeAllowed=PUT_BYTES_MAX)
-        return self._objects.reading(source, span, algorithm)
-
-    async def complete(self, call: Call) -> Response:
-        """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
-        document = await call.document(is_described=False)  # checksum headers describe the object, not this document
-        listed = await parsed(document, xml_requests.complete_multipart_upload)
-        await call.recheck_bucket(self._buckets.guard)
-        upload_id = call.arguments["uploadId"]
-        condition = write_condition(call)
-        write_id = write_id_of("complete", upload_id, [(part.number, part.etag) for part in listed])
-        try:
-            upload = await self._upload(call)
-        except NoSuchUpload:
-            return await self._completed_before(call, write_id)
-        await self._keys.check_if_given(call, upload)
-        found = await self.registers.parts(upload_id)
-        try:
-            parts = [upload_checksums.part_named(wanted, found) for wanted in listed]
-        except InvalidPart:
-            if await self._is_over(call):  # by another attempt, which deleted the parts while they were listed here
-                return await self._completed_before(call, write_id)
-            raise
-        sizes = [head.size_bytes for head in parts]
-        _check_sizes(call, listed, sizes, self._part_bytes_min)
-        await self._buckets.quotas.reserve(call.found, call.path, 0)  # its parts count already
-        etag = checksums.multipart_etag([bytes.fromhex(head.etag or "") for head in parts])
-        checksum = upload_checksums.whole(call.headers, upload_checksums.kind_of(upload), listed, parts)
-        refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)
-        if call.found.is_versioned:
-            head = await self._node.head(call.path)
-            versions.check_free_space(head, len(refs), _with_checksum(write_id, checksum))
-        kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
-        kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
-        kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
-        kept = lock_headers.completed(kept)
-        written = await call.writer(self._buckets.writers).write(
-            call.path,
-            Stored(None, refs, sum(sizes), etag),
-            condition=condition,
-            write_id=_with_checksum(write_id, checksum),
-            content_type=upload.content_type,
-            attributes=(*kept, *metadata.of_part_sizes(sizes), *metadata.of_checksum(checksum)),
-            versioned=call.found.is_versioned,
-        )
-        refuse(call.key, condition, written)
-        await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
-        with once_written("complete, but the upload is not gone yet"):
-            await self.registers.end(upload_path(call.bucket, call.key, upload_id))
-        self._meter.durations.add(max(0, self._clock.now_ms() - upload.updated_at_ms) / 1000)
-        return self._completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
-
-    async def _is_over(self, call: Call) -> bool:
-        try:
-            await self._upload(call)
-        except NoSuchUpload:
-            return True
-        return False
-
-    async def _completed_before(self, call: Call, write_id: str) -> Response:
-        head = await self._node.head(call.path)
-        for applied in head.recent if head is not None else ():
-            known, _, answered = applied.write_id.partition(_ANSWERED)
-            if known == write_id and head is not None:
-                await self._node.await_archive(call.path, head)
-                await self._buckets.guard.settle(call.found, call.path, applied, call.request.request_id)
-                made = head.at(applied.version)
-                kept = made.attributes if made is not None and made.etag == applied.etag else ()
-                return self._completed(call, applied, _checksum_in(answered), kept)
-        raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
-
-    def _completed(self, call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
-        etag = written.etag or ""
-        location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
-        completed = shapes.CompletedUpload(location, call.bucket, call.key, etag, checksum)
-        about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
-        about += state_headers.of_write(call, sum(metadata.part_sizes(attributes)), attributes, self._node)
-        return xml_response(xml.completed_upload(completed), about)
-
-    async def abort(self, call: Call) -> Response:
-        """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
-        begun = call.headers.get(_BEGUN)
-        if begun is not None and conditions.http_date_s(begun) is None:
-            raise InvalidArgument(f"{_BEGUN} must be an HTTP date", ArgumentName=_BEGUN, ArgumentValue=begun[:80])
-        try:
-            upload = await self._upload(call)
-        except NoSuchUpload:
-            if begun is None:
-                raise
-            return Response(204)
-        if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
-            raise PreconditionFailed(Condition=_BEGUN)
-        await self.registers.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
-        return Response(204)
-
-    async def delete_bucket(self, call: Call) -> Response:
-        """DeleteBucket. Deletes the bucket's uploads and their parts too."""
-        await self._buckets.guard.delete(call.bucket, call.request.request_id, call.found.creation_id)
-        await self.registers.end_all(call.found)
-        return Response(204)
-
-    async def list_parts(self, call: Call) -> Response:
-        """ListParts."""
-        upload = await self._upload(call)
-        await self._keys.check_if_given(call, upload)
-        upload_id = call.arguments["uploadId"]
-        most = listing.max_entries("max-parts", call.arguments.get("max-parts"))
-        marker = (
-            number_argument(call, "part-number-marker", 0, 2**31 - 1) if call.arguments.get("part-number-marker") else 0
-        )
-        parts: list[shapes.PartEntry] = []
-        following = None
-        if most and marker <= PARTS_MAX:
-            page = await self._node.list(f"{UPLOAD_PARTS_START}{upload_id}/", most, part_path(upload_id, marker), False)
-            parts = [_entry(path, head) for path, head in page.items]
-            following = parts[-1].number if page.next_after is not None and parts else None
-        kind = upload_checksums.kind_of(upload)
-        return xml_response(
-            xml.list_parts(
-                shapes.ListedParts(
-                    call.bucket,
-                    call.key,
-                    upload_id,
-                    *self._initiator_and_owner(call.found, upload),
-                    marker,
-                    most,
-                    parts,
-                    following,
-                    metadata.storage_class(upload.attributes),
-                    kind.algorithm if kind.is_named else None,
-                    kind.type if kind.is_named else None,
-                )
-            ),
-            state_headers.of_upload(call, upload.updated_at_ms),
-        )
-
-    async def list_uploads(self, call: Call) -> Response:
-        """ListMultipartUploads."""
-        arguments = call.arguments
-        url_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
-        most = listing.max_entries("max-uploads", arguments.get("max-uploads"))
-        prefix, delimiter = arguments.get("prefix", ""), arguments.get("delimiter", "")
-        key_marker, id_marker = arguments.get("key-marker", ""), arguments.get("upload-id-marker", "")
-        bucket = call.found
-        page = await listing.list_uploads(
-            self._source(bucket),
-            prefix=prefix,
-            delimiter=delimiter,
-            key_marker=key_marker or None,
-            upload_id_marker=id_marker or None,
-            max_uploads=most,
-        )
-        uploads = [
-            shapes.UploadEntry(
-                key,
-                upload_id,
-                *self._initiator_and_owner(bucket, head),
-                head.updated_at_ms,
-                metadata.storage_class(head.attributes),
+async def _copied(call: Call, algorithm: Algorithm | None) -> CheckedBody:
+    _, source = await objects.source_of(call)
+    head = source.head
+    span: tuple[int, int] = (0, head.size_bytes)
+    if (header := call.headers.get("x-amz-copy-source-range")) is not None:
+        found = conditions.byte_range(header, head.size_bytes)
+        if found is None or header.strip().startswith("bytes=-") or header.strip().endswith("-"):
+            raise InvalidArgument(
+                "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are "
+                "the zero-based offsets of the first and last bytes to copy",
+                ArgumentName="x-amz-copy-source-range",
+                ArgumentValue=header[:200],
             )
-            for key, upload_id, head in page.items
-        ]
-        return xml_response(
-            xml.list_uploads(
-                shapes.ListedUploads(
-                    call.bucket,
-                    prefix,
-                    delimiter,
-                    key_marker,
-                    id_marker,
-                    most,
-                    uploads,
-                    page.common_prefixes,
-                    page.next_key_marker,
-                    page.next_id_marker,
-                    url_encoded,
-                )
-            )
-        )
+        if found == "unsatisfiable" or found[1] != int(header.rpartition("-")[2]) + 1:
+            raise InvalidRange(ActualObjectSize=head.size_bytes, RangeRequested=header[:100])
+        span = found
+    if span[1] - span[0] > PUT_BYTES_MAX:
+        raise EntityTooLarge(ProposedSize=span[1] - span[0], MaxSizeAllowed=PUT_BYTES_MAX)
+    return objects.reading(source, span, algorithm)
 
-    def _source(self, bucket: Bucket) -> listing.Source[Uploads]:
-        start = start_of(bucket)
 
-        async def source(prefix: str, after: str | None, limit: int) -> UploadPage:
-            above = None if after is None else f"{start}{after.encode().hex()}/{_ABOVE}"
-            page = await self._node.list(start + prefix.encode().hex(), limit, above, False)
-            items, more = list(page.items), page.next_after
-            while more is not None and items:  # all remaining uploads of the last key
-                of_key = items[-1][0].rpartition("/")[0] + "/"
-                await reserve("uploads", sum(_LISTED_BYTES + metadata_bytes(head.attributes) for _, head in items))
-                rest = await self._node.list(of_key, _PAGE, items[-1][0], False)
-                items += rest.items
-                if rest.next_after is None:
-                    break
-            grouped: dict[str, list[tuple[str, Head]]] = {}
-            for path, head in items:
-                encoded, _, upload_id = path[len(start) :].partition("/")
-                grouped.setdefault(bytes.fromhex(encoded).decode(), []).append((upload_id, head))
-            return UploadPage(list(grouped.items()), next(reversed(grouped), None) if more is not None else None)
+async def complete(call: Call) -> Response:
+    """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
+    # checksum headers describe the object, not this document
+    listed = (await call.read(CompleteMultipartUpload, is_described=False)).parts
+    await call.recheck_bucket()
+    upload_id = call.arguments["uploadId"]
+    condition = write_condition(call)
+    write_id = write_id_of("complete", upload_id, [(part.number, part.etag) for part in listed])
+    try:
+        upload = await _upload(call)
+    except NoSuchUpload:
+        return await _completed_before(call, write_id)
+    await object_keys.check_if_given(call, upload)
+    found = await call.buckets.uploads.parts(upload_id)
+    try:
+        parts = [upload_checksums.part_named(wanted, found) for wanted in listed]
+    except InvalidPart:
+        if await _is_over(call):  # by another attempt, which deleted the parts while they were listed here
+            return await _completed_before(call, write_id)
+        raise
+    sizes = [head.size_bytes for head in parts]
+    _check_sizes(call, listed, sizes, call.backend.settings.part_bytes_min)
+    await call.buckets.quotas.reserve(call.found, call.path, 0)  # its parts count already
+    etag = checksums.multipart_etag([bytes.fromhex(head.etag or "") for head in parts])
+    checksum = upload_checksums.whole(call.headers, upload_checksums.kind_of(upload), listed, parts)
+    refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)
+    if call.found.is_versioned:
+        head = await call.head(call.path)
+        versions.check_free_space(head, len(refs), _with_checksum(write_id, checksum))
+    kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
+    kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
+    kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
+    kept = lock_headers.completed(kept)
+    written = await call.writer.write(
+        call.path,
+        Stored(None, refs, sum(sizes), etag),
+        condition=condition,
+        write_id=_with_checksum(write_id, checksum),
+        content_type=upload.content_type,
+        attributes=(*kept, *metadata.of_part_sizes(sizes), *metadata.of_checksum(checksum)),
+        versioned=call.found.is_versioned,
+    )
+    refuse(call.key, condition, written)
+    await call.buckets.guard.settle(call.found, call.path, written, call.request.request_id)
+    with once_written("complete, but the upload is not gone yet"):
+        await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
+    call.backend.upload_meter.durations.add(max(0, call.backend.clock.now_ms() - upload.updated_at_ms) / 1000)
+    return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
 
-        return source
 
-    async def _upload(self, call: Call) -> Head:
-        """The head of the upload's register. Raises NoSuchUpload."""
-        upload_id = call.arguments["uploadId"]
-        head = None if call.is_upload_missing else await self.registers.find(call.found, call.key, upload_id)
-        if head is None:
-            raise NoSuchUpload(UploadId=upload_id[:200])
-        return head
+async def _is_over(call: Call) -> bool:
+    try:
+        await _upload(call)
+    except NoSuchUpload:
+        return True
+    return False
+
+
+async def _completed_before(call: Call, write_id: str) -> Response:
+    head = await call.head(call.path)
+    for applied in head.recent if head is not None else ():
+        known, _, answered = applied.write_id.partition(_ANSWERED)
+        if known == write_id and head is not None:
+            await call.node.await_archive(call.path, head)
+            await call.buckets.guard.settle(call.found, call.path, applied, call.request.request_id)
+            made = head.at(applied.version)
+            kept = made.attributes if made is not None and made.etag == applied.etag else ()
+            return _completed(call, applied, _checksum_in(answered), kept)
+    raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
+
+
+def _completed(call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
+    etag = written.etag or ""
+    location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
+    completed = CompleteMultipartUploadResult(
+        location, call.bucket, call.key, etag, checksum, checksum.type if checksum else None
+    )
+    about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
+    about += state_headers.of_write(call, sum(metadata.part_sizes(attributes)), attributes)
+    return xml_response(completed, about)
+
+
+async def abort(call: Call) -> Response:
+    """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
+    begun = call.headers.get(_BEGUN)
+    if begun is not None and conditions.http_date_s(begun) is None:
+        raise InvalidArgument(f"{_BEGUN} must be an HTTP date", ArgumentName=_BEGUN, ArgumentValue=begun[:80])
+    try:
+        upload = await _upload(call)
+    except NoSuchUpload:
+        if begun is None:
+            raise
+        return Response(204)
+    if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
+        raise PreconditionFailed(Condition=_BEGUN)
+    await call.buckets.uploads.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
+    return Response(204)
+
+
+async def list_parts(call: Call) -> Response:
+    """ListParts."""
+    upload = await _upload(call)
+    await object_keys.check_if_given(call, upload)
+    upload_id = call.arguments["uploadId"]
+    most = listing.max_entries("max-parts", call.arguments.get("max-parts"))
+    marker = (
+        number_argument(call, "part-number-marker", 0, 2**31 - 1) if call.arguments.get("part-number-marker") else 0
+    )
+    parts: list[PartEntry] = []
+    following = None
+    if most and marker <= PARTS_MAX:
+        page = await call.node.list(f"{UPLOAD_PARTS_START}{upload_id}/", most, part_path(upload_id, marker), False)
+        parts = [_entry(path, head) for path, head in page.items]
+        following = parts[-1].part_number if page.next_after is not None and parts else None
+    kind = upload_checksums.kind_of(upload)
+    result = ListPartsResult(
+        call.bucket,
+        call.key,
+        upload_id,
+        *initiator_and_owner(call, upload),
+        storage_class=metadata.storage_class(upload.attributes),
+        part_number_marker=marker,
+        next_part_number_marker=following,
+        max_parts=most,
+        is_truncated=following is not None,
+        checksum_algorithm=kind.algorithm if kind.is_named else None,
+        checksum_type=kind.type if kind.is_named else None,
+        part=parts,
+    )
+    return xml_response(result, state_headers.of_upload(call, upload.updated_at_ms))
+
+
+async def _upload(call: Call) -> Head:
+    """The head of the upload's register. Raises NoSuchUpload."""
+    upload_id = call.arguments["uploadId"]
+    head = None if call.is_upload_missing else await call.buckets.uploads.find(call.found, call.key, upload_id)
+    if head is None:
+        raise NoSuchUpload(UploadId=upload_id[:200])
+    return head
 
 
 def _with_checksum(write_id: str, checksum: Checksum | None) -> str:
@@ -432,9 +326,9 @@ def _part_number(call: Call) -> int:
     return number_argument(call, "partNumber", 1, PARTS_MAX)
 
 
-def _entry(path: str, head: Head) -> shapes.PartEntry:
+def _entry(path: str, head: Head) -> PartEntry:
     checksum = next(iter(upload_checksums.known_of(head).values()), None)
-    return shapes.PartEntry(part_number(path), head.updated_at_ms, head.etag or "", head.size_bytes, checksum)
+    return PartEntry(part_number(path), head.updated_at_ms, head.etag or "", head.size_bytes, checksum)
 
 
 def _check_sizes(call: Call, listed: Sequence[CompletePart], sizes: Sequence[int], least_bytes: int) -> None:

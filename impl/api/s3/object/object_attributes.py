@@ -3,13 +3,13 @@
 from typing import Final
 
 from impl.api.http.exchange import Response
-from impl.api.s3 import versions
-from impl.api.s3.bucket import listing
+from impl.api.s3 import listing, versions
 from impl.api.s3.call import Call, http_time, xml_response
+from impl.api.s3.object import object_keys, objects
 from impl.api.s3.object.object_keys import revealed
-from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire import metadata, shapes, upload_checksums, xml
-from impl.api.s3.wire.checksums import ChecksumType
+from impl.api.s3.wire import metadata, upload_checksums
+from impl.api.s3.wire.checksums import Checksum, ChecksumType
+from impl.api.s3.wire.responses import GetObjectAttributesResponse, ObjectChecksum, ObjectPart, ObjectParts
 from impl.model import Head
 from impl.s3_errors import InvalidArgument, InvalidRequest
 
@@ -19,28 +19,22 @@ _MOST: Final = "x-amz-max-parts"
 _MARKER: Final = "x-amz-part-number-marker"
 
 
-class ObjectAttributes:
-    """The operation GetObjectAttributes."""
-
-    def __init__(self, objects: Objects) -> None:
-        self._objects = objects
-
-    async def get(self, call: Call) -> Response:
-        """GetObjectAttributes."""
-        wanted = _wanted(call)
-        most = listing.max_entries(_MOST, call.headers.get(_MOST))
-        marker = _marker(call)
-        head = await self._objects.head(call)
-        head = revealed(head, await self._objects.keys.of(call, head))
-        attributes = shapes.ObjectAttributes(
-            etag=head.etag if "ETag" in wanted else None,
-            checksum=metadata.checksum_in(head.attributes) if "Checksum" in wanted else None,
-            parts=_parts(head, marker, most) if "ObjectParts" in wanted else None,
-            storage_class=metadata.storage_class(head.attributes) if "StorageClass" in wanted else None,
-            size_bytes=head.size_bytes if "ObjectSize" in wanted else None,
-        )
-        about = (("Last-Modified", http_time(head.updated_at_ms)), *versions.headers_of_head(call.found, head))
-        return xml_response(xml.object_attributes(attributes), about)
+async def get(call: Call) -> Response:
+    """GetObjectAttributes."""
+    wanted = _wanted(call)
+    most = listing.max_entries(_MOST, call.headers.get(_MOST))
+    marker = _marker(call)
+    head = await objects.requested_version(call)
+    head = revealed(head, await object_keys.of(call, head))
+    attributes = GetObjectAttributesResponse(
+        e_tag=head.etag if "ETag" in wanted else None,
+        checksum=_checksum(head) if "Checksum" in wanted else None,
+        object_parts=_parts(head, marker, most) if "ObjectParts" in wanted else None,
+        storage_class=metadata.storage_class(head.attributes) if "StorageClass" in wanted else None,
+        object_size=head.size_bytes if "ObjectSize" in wanted else None,
+    )
+    about = (("Last-Modified", http_time(head.updated_at_ms)), *versions.headers_of_head(call.found, head))
+    return xml_response(attributes, about)
 
 
 def _wanted(call: Call) -> frozenset[str]:
@@ -65,7 +59,14 @@ def _marker(call: Call) -> int:
     return int(text)
 
 
-def _parts(head: Head, marker: int, most: int) -> shapes.AttributeParts | None:
+def _checksum(head: Head) -> ObjectChecksum | None:
+    """Only here does S3 report a composite checksum without its number of parts."""
+    if (checksum := metadata.checksum_in(head.attributes)) is None:
+        return None
+    return ObjectChecksum(Checksum(checksum.algorithm, checksum.value.partition("-")[0]), checksum.type)
+
+
+def _parts(head: Head, marker: int, most: int) -> ObjectParts | None:
     """A page of the parts after number `marker`; None if the object was not uploaded in parts.
 
     As in S3, single parts are listed only if the object's checksum is composite.
@@ -78,6 +79,6 @@ def _parts(head: Head, marker: int, most: int) -> shapes.AttributeParts | None:
     if checksum is not None and checksum.type is ChecksumType.COMPOSITE:
         listed = list(enumerate(sizes[marker : marker + most], marker + 1))
     following = listed[-1][0] if listed and listed[-1][0] < len(sizes) else None
-    return shapes.AttributeParts(
-        len(sizes), marker, most, listed, following, upload_checksums.parts_in(head.attributes)
-    )
+    checksums = upload_checksums.parts_in(head.attributes)
+    parts = [ObjectPart(number, size_bytes, checksums.get(number)) for number, size_bytes in listed]
+    return ObjectParts(following is not None, most, following, marker, parts, len(sizes))

@@ -1,4 +1,7 @@
-"""Finds the data key for an S3 request, from its headers, its bucket's default, and the object's envelope."""
+"""Finds the data key for an S3 request, from its headers, its bucket's default, and the object's envelope.
+
+The functions that do so raise the errors of `sse` and `Encryption`.
+"""
 
 from collections.abc import Iterable
 
@@ -10,75 +13,74 @@ from impl.api.s3.wire import sse
 from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
 from impl.services.encryption.envelope import DataKey, envelope_of
-from impl.services.encryption.service import WHOLE, Encryption, default_of
+from impl.services.encryption.service import WHOLE, default_of
 from impl.services.rules.bucket import EncryptionRule
 from impl.summary import CHECKSUM_START
 
 
-class ObjectKeys:
-    """The data keys of S3 requests. Each method raises the errors of `sse` and `Encryption`."""
+async def for_write(call: Call) -> Call:
+    """The call, with a new data key if what it writes is to be encrypted."""
+    rule = call.found.documents.encryption
+    if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
+        return call
+    if (method := sse.method(call.headers, default_of(call.found))) is None:
+        return call
+    if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
+        raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
+    return replace(call, data_key=await call.backend.encryption.new_key(method, _customer_key(call, sse.CUSTOMER)))
 
-    def __init__(self, encryption: Encryption, customer_keys_without_tls: bool) -> None:
-        self.encryption = encryption
-        self._customer_keys_without_tls = customer_keys_without_tls
 
-    async def for_write(self, call: Call) -> Call:
-        """The call, with a new data key if what it writes is to be encrypted."""
-        rule = call.found.documents.encryption
-        if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
-            return call
-        if (method := sse.method(call.headers, default_of(call.found))) is None:
-            return call
-        if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
-            raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
-        return replace(call, data_key=await self.encryption.new_key(method, self._customer_key(call, sse.CUSTOMER)))
+async def for_part(call: Call, upload: Head) -> Call:
+    """The call, with the data key of its upload."""
+    if not call.headers.keys().isdisjoint(sse.MANAGED):
+        envelope = envelope_of(upload.attributes)
+        sse.check_repeated(call.headers, None if envelope is None else envelope.method)
+    try:
+        return replace(call, data_key=await of(call, upload))
+    except AccessDenied:
+        raise InvalidRequest("The provided encryption parameters did not match the ones used originally.") from None
 
-    async def for_part(self, call: Call, upload: Head) -> Call:
-        """The call, with the data key of its upload."""
-        if not call.headers.keys().isdisjoint(sse.MANAGED):
-            envelope = envelope_of(upload.attributes)
-            sse.check_repeated(call.headers, None if envelope is None else envelope.method)
-        try:
-            return replace(call, data_key=await self.of(call, upload))
-        except AccessDenied:
-            raise InvalidRequest("The provided encryption parameters did not match the ones used originally.") from None
 
-    async def check_if_given(self, call: Call, upload: Head) -> None:
-        """For operations on an upload that need no key: encryption headers must still agree with the upload."""
-        if not call.headers.keys().isdisjoint(sse.OF_WRITES):
-            await self.for_part(call, upload)
+async def check_if_given(call: Call, upload: Head) -> None:
+    """For operations on an upload that need no key: encryption headers must still agree with the upload."""
+    if not call.headers.keys().isdisjoint(sse.OF_WRITES):
+        await for_part(call, upload)
 
-    async def of(self, call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
-        """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
-        envelope, customer_key = envelope_of(head.attributes), self._customer_key(call, names)
-        if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
-            raise InvalidRequest("The encryption parameters are not applicable to this object.")
-        return None if envelope is None else await self.encryption.open(envelope, customer_key)
 
-    async def enveloped(self, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
-        """A body and its attributes as the head of an encrypted version has them."""
-        private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
-        envelope = replace(key.envelope, private=key.hidden(private))
-        sealed = await self.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
-        public = (pair for pair in attributes if pair not in private)
-        return replace(stored, etag=key.etag(stored.etag)), (*public, *sealed)
+async def of(call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
+    """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
+    envelope, customer_key = envelope_of(head.attributes), _customer_key(call, names)
+    if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
+        raise InvalidRequest("The encryption parameters are not applicable to this object.")
+    return None if envelope is None else await call.backend.encryption.open(envelope, customer_key)
 
-    async def completed(self, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
-        """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
-        if (envelope := envelope_of(attributes)) is None:
-            return attributes
-        others = (pair for pair in attributes if pair[0] not in (ENVELOPE, STORED_BYTES))
-        return (*others, *await self.encryption.attributes(envelope, parts))
 
-    def _customer_key(self, call: Call, names: tuple[str, ...]) -> bytes | None:
-        key = sse.customer_key(call.headers, names)
-        if key is not None and not (call.request.is_tls or self._customer_keys_without_tls):
-            raise InvalidArgument(
-                "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure "
-                "connection.",
-                ArgumentName=sse.MODE,
-            )
-        return key
+async def enveloped(call: Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
+    """A body and its attributes as the head of an encrypted version has them."""
+    private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
+    envelope = replace(key.envelope, private=key.hidden(private))
+    sealed = await call.backend.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
+    public = (pair for pair in attributes if pair not in private)
+    return replace(stored, etag=key.etag(stored.etag)), (*public, *sealed)
+
+
+async def completed(call: Call, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
+    """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
+    if (envelope := envelope_of(attributes)) is None:
+        return attributes
+    others = (pair for pair in attributes if pair[0] not in (ENVELOPE, STORED_BYTES))
+    return (*others, *await call.backend.encryption.attributes(envelope, parts))
+
+
+def _customer_key(call: Call, names: tuple[str, ...]) -> bytes | None:
+    key = sse.customer_key(call.headers, names)
+    if key is not None and not (call.request.is_tls or call.backend.settings.customer_keys_without_tls):
+        raise InvalidArgument(
+            "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure "
+            "connection.",
+            ArgumentName=sse.MODE,
+        )
+    return key
 
 
 def revealed(head: Head, key: DataKey | None) -> Head:

@@ -1,4 +1,4 @@
-"""Operations that write, read or copy one object. `wire/xml.py` formats their documents."""
+"""Operations that write, read or copy one object."""
 
 from typing import Final
 
@@ -11,14 +11,16 @@ from impl.api.http import conditions
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.call import Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
-from impl.api.s3.object import state_headers
-from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
-from impl.api.s3.wire import lock_headers, metadata, shapes, sse, upload_checksums, xml
+from impl.api.s3.object import object_keys, state_headers
+from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
+from impl.api.s3.wire import lock_headers, metadata, sse, upload_checksums
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
+from impl.api.s3.wire.requests import PARTS_MAX
+from impl.api.s3.wire.responses import CopyObjectResult
 from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored
-from impl.node.interface import ObjectNode, Written
+from impl.node.interface import Written
 from impl.protocol.change import Condition
 from impl.s3_errors import (
     InvalidArgument,
@@ -30,14 +32,11 @@ from impl.s3_errors import (
     NotImplementedByS3,
     PreconditionFailed,
 )
-from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
 from impl.services.encryption.streams import Content
 from impl.services.rules.bucket import object_path
 
 PUT_BYTES_MAX: Final = 5 * 1024**3
-DELETE_CONCURRENCY: Final = 16
-PARTS_MAX: Final = 10_000
 _OVERRIDES: Final = {
     "response-content-type": "Content-Type",
     "response-content-language": "Content-Language",
@@ -52,256 +51,252 @@ Span = tuple[int, int]
 _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
 
 
-class Objects:
-    """The object operations of one node."""
+# -- writes
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, keys: ObjectKeys) -> None:
-        self.keys = keys
-        self._node = node
-        self._buckets = buckets
 
-    # -- writes
+async def put(call: Call) -> Response:
+    """PutObject."""
+    body = call.body(Algorithm.CRC64NVME)
+    body.check_size(PUT_BYTES_MAX)
+    attributes = metadata.of_request(call.headers, call.acl)
+    condition = write_condition(call)
+    call = await object_keys.for_write(call)
+    stored = await store(call, body)
+    checksum = body.checksum
+    attributes = (*attributes, *metadata.of_checksum(checksum))
+    written = await write(call, stored, metadata.content_type(call.headers), attributes, condition)
+    about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+    about += state_headers.of_write(call, stored.size_bytes, attributes)
+    return Response(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
-    async def put(self, call: Call) -> Response:
-        """PutObject."""
-        body = call.body(Algorithm.CRC64NVME)
-        body.check_size(PUT_BYTES_MAX)
-        attributes = metadata.of_request(call.headers, call.acl)
-        condition = write_condition(call)
-        call = await self.keys.for_write(call)
-        stored = await self.stored(call, body)
-        checksum = body.checksum
-        attributes = (*attributes, *metadata.of_checksum(checksum))
-        written = await self.write(call, stored, metadata.content_type(call.headers), attributes, condition)
-        about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
-        about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
-        return Response(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
-    async def stored(self, call: Call, body: CheckedBody) -> Stored:
-        """Store a body, as parts or inline in the head to come, with its MD5 as etag.
+async def store(call: Call, body: CheckedBody) -> Stored:
+    """Store a body, as parts or inline in the head to come, with its MD5 as etag.
 
-        With versioning, bodies are never inline: a head holds all versions of an object, for a long time.
-        """
-        inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
-        if body.announced_bytes <= inline_bytes_max and call.data_key is None:
-            whole = await body.read_all(inline_bytes_max)
-            if len(whole) == body.announced_bytes:
-                return Stored(whole, (), len(whole), body.md5)
-        admitted = await self._buckets.quotas.admit(call.found, call.path, body)
-        stored = await self.keys.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
-        return msgspec.structs.replace(stored, etag=body.md5)
+    With versioning, bodies are never inline: a head holds all versions of an object, for a long time.
+    """
+    inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
+    if body.announced_bytes <= inline_bytes_max and call.data_key is None:
+        whole = await body.read_all(inline_bytes_max)
+        if len(whole) == body.announced_bytes:
+            return Stored(whole, (), len(whole), body.md5)
+    admitted = await call.buckets.quotas.admit(call.found, call.path, body)
+    stored = await call.backend.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
+    return msgspec.structs.replace(stored, etag=body.md5)
 
-    async def write(
-        self,
-        call: Call,
-        stored: Stored,
-        content_type: str,
-        attributes: Attributes,
-        condition: Condition,
-        write_id: str | None = None,
-    ) -> Written:
-        """Write the head. Raises PreconditionFailed, or NoSuchKey for If-Match if there is no object.
 
-        Without a `write_id`, a retry is recognised by the object that it would create.
-        """
-        attributes += lock_headers.of_request(call.headers)
-        if write_id is None:
-            write_id = call.write_id(stored.etag, stored.size_bytes, content_type, attributes, condition)
-        if call.data_key is not None:
-            write_id = covering_encryption(call, write_id)
-            stored, attributes = await self.keys.enveloped(call.data_key, stored, attributes)
-        await self._buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
-        await call.recheck_bucket(self._buckets.guard)
-        if call.found.is_versioned:
-            versions.check_free_space(
-                call.authorized(call.path, await self._node.head(call.path)), len(stored.parts), write_id
-            )
-        written = await call.writer(self._buckets.writers).write(
-            call.path,
-            stored,
-            condition=condition,
-            write_id=write_id,
-            content_type=content_type,
-            attributes=attributes,
-            versioned=call.found.is_versioned,
+async def write(
+    call: Call,
+    stored: Stored,
+    content_type: str,
+    attributes: Attributes,
+    condition: Condition,
+    write_id: str | None = None,
+) -> Written:
+    """Write the head. Raises PreconditionFailed, or NoSuchKey for If-Match if there is no object.
+
+    Without a `write_id`, a retry is recognised by the object that it would create.
+    """
+    attributes += lock_headers.of_request(call.headers)
+    if write_id is None:
+        write_id = call.write_id(stored.etag, stored.size_bytes, content_type, attributes, condition)
+    if call.data_key is not None:
+        write_id = covering_encryption(call, write_id)
+        stored, attributes = await object_keys.enveloped(call, call.data_key, stored, attributes)
+    await call.buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
+    await call.recheck_bucket()
+    if call.found.is_versioned:
+        versions.check_free_space(await call.head(call.path), len(stored.parts), write_id)
+    written = await call.writer.write(
+        call.path,
+        stored,
+        condition=condition,
+        write_id=write_id,
+        content_type=content_type,
+        attributes=attributes,
+        versioned=call.found.is_versioned,
+    )
+    refuse(call.key, condition, written)
+    await call.buckets.guard.settle(call.found, call.path, written, call.request.request_id)
+    call.request.written = written
+    return written
+
+
+# -- reads
+
+
+async def get(call: Call) -> Response:
+    """GetObject and HeadObject."""
+    head = await requested_version(call)
+    headers = call.headers
+    about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.updated_at_ms)))
+    about += versions.headers_of_head(call.found, head)
+    if (key := await object_keys.of(call, head)) is not None:
+        head, about = revealed(head, key), about + encryption_headers(call, key)
+    verdict = conditions.read_verdict(
+        head,
+        headers.get("if-match"),
+        headers.get("if-none-match"),
+        headers.get("if-modified-since"),
+        headers.get("if-unmodified-since"),
+    )
+    if verdict == "not_modified":
+        return Response(304, about)
+    if verdict == "failed":
+        condition = "If-Match" if "if-match" in headers else "If-Unmodified-Since"
+        raise PreconditionFailed(Condition=condition)
+    part, parts = _part(call, head)
+    span = part
+    if "range" in headers and conditions.range_applies(head, headers.get("if-range")):
+        if part is not None:
+            raise InvalidRequest("Cannot specify both Range header and partNumber query parameter")
+        span = _range(headers["range"], head)
+    start, end = span or (0, head.size_bytes)
+    content_headers = {"Content-Type": head.content_type, "Accept-Ranges": "bytes"}
+    is_checksum_wanted = headers.get("x-amz-checksum-mode", "").upper() == "ENABLED" and span in (
+        None,
+        (0, head.size_bytes),
+    )
+    content_headers |= {
+        _titled(name): value if call.request.is_grpc else metadata.http_value(name, value)
+        for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted)
+        if name != metadata.TAGGING_COUNT or _may_read_tags(call)
+    }
+    content_headers |= {
+        name: metadata.header_text(call.arguments[argument])
+        for argument, name in _OVERRIDES.items()
+        if argument in call.arguments
+    }
+    content_headers |= state_headers.of_read(call, head)
+    if parts:
+        content_headers["x-amz-mp-parts-count"] = str(parts)
+        content_headers.update(_checksum_of_part(call, head))
+    if span is not None:
+        content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
+    return await _content(call, head, key, (*about, *content_headers.items()), span)
+
+
+async def requested_version(call: Call) -> Head:
+    """The object of a request, in its current version or the one named.
+
+    Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
+    """
+    version = versions.requested(call.arguments)
+    return versions.named(call.found, call.key, await call.head(call.path), version)
+
+
+async def _content(call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None) -> Response:
+    start, end = span or (0, head.size_bytes)
+    status = 200 if span is None else 206
+    if call.request.method == "HEAD" or end == start:
+        return Response(status, about, b"", end - start)
+    if head.body is not None and key is None:
+        return Response(status, about, head.body[start:end], end - start)
+    body = await Content(call.node, call.path, head, key).for_response(start, end)
+    return Response(status, about, body, end - start)
+
+
+# -- copies
+
+
+async def source_of(call: Call) -> tuple[CopySource, Content]:
+    """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
+    source = copy_source(call.headers["x-amz-copy-source"])
+    version = None if source.version_id is None else versions.read(source.version_id)
+    path = object_path(source.bucket, source.key)
+    try:
+        found = await call.head(path)
+        head = versions.named(call.found, source.key, found, version)
+    except MethodNotAllowed:
+        raise InvalidRequest(
+            "The source of a copy request may not specifically refer to a delete marker by version id."
+        ) from None
+    prefix = "x-amz-copy-source-if-"
+    values = [call.headers.get(prefix + name) for name in ("match", "none-match", "modified-since", "unmodified-since")]
+    if conditions.read_verdict(head, *values) != "serve":
+        raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
+    key = await object_keys.of(call, head, sse.SOURCE)
+    return source, Content(call.node, path, revealed(head, key), key)
+
+
+async def copy(call: Call) -> Response:
+    """CopyObject."""
+    directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
+    if directive not in ("COPY", "REPLACE"):
+        raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
+    condition = write_condition(call)
+    source, content = await source_of(call)
+    head, call = content.head, await object_keys.for_write(call)
+    is_itself = content.path == call.path and source.version_id is None
+    is_plain = content.key is None and call.data_key is None
+    if is_itself and is_plain and directive == "COPY" and not call.headers.keys() & _NOT_COPIED:
+        raise InvalidRequest(
+            "This copy request is illegal because it is trying to copy an object to itself without changing the "
+            "object's metadata, storage class, website redirect location or encryption attributes."
         )
-        refuse(call.key, condition, written)
-        await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
-        call.request.written = written
-        return written
-
-    # -- reads
-
-    async def get(self, call: Call) -> Response:
-        """GetObject and HeadObject."""
-        head = await self.head(call)
-        headers = call.headers
-        about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.updated_at_ms)))
-        about += versions.headers_of_head(call.found, head)
-        if (key := await self.keys.of(call, head)) is not None:
-            head, about = revealed(head, key), about + encryption_headers(call, key)
-        verdict = conditions.read_verdict(
-            head,
-            headers.get("if-match"),
-            headers.get("if-none-match"),
-            headers.get("if-modified-since"),
-            headers.get("if-unmodified-since"),
+    if head.size_bytes > PUT_BYTES_MAX:
+        raise InvalidRequest(
+            f"The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
         )
-        if verdict == "not_modified":
-            return Response(304, about)
-        if verdict == "failed":
-            condition = "If-Match" if "if-match" in headers else "If-Unmodified-Since"
-            raise PreconditionFailed(Condition=condition)
-        part, parts = _part(call, head)
-        span = part
-        if "range" in headers and conditions.range_applies(head, headers.get("if-range")):
-            if part is not None:
-                raise InvalidRequest("Cannot specify both Range header and partNumber query parameter")
-            span = _range(headers["range"], head)
-        start, end = span or (0, head.size_bytes)
-        content_headers = {"Content-Type": head.content_type, "Accept-Ranges": "bytes"}
-        is_checksum_wanted = headers.get("x-amz-checksum-mode", "").upper() == "ENABLED" and span in (
-            None,
-            (0, head.size_bytes),
-        )
-        content_headers |= {
-            _titled(name): value if call.request.is_grpc else metadata.http_value(name, value)
-            for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted)
-            if name != metadata.TAGGING_COUNT or _may_read_tags(call)
-        }
-        content_headers |= {
-            name: metadata.header_text(call.arguments[argument])
-            for argument, name in _OVERRIDES.items()
-            if argument in call.arguments
-        }
-        content_headers |= state_headers.of_read(call, head, self._node)
-        if parts:
-            content_headers["x-amz-mp-parts-count"] = str(parts)
-            content_headers.update(_checksum_of_part(call, head))
-        if span is not None:
-            content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
-        return await self._content(call, head, key, (*about, *content_headers.items()), span)
+    if directive == "REPLACE":
+        attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
+    else:
+        own = {name: call.headers[name] for name in _NOT_COPIED if name in call.headers}
+        kept = metadata.without_checksum(head.attributes)
+        attributes = (*(pair for pair in kept if pair[0] not in _NOT_COPIED), *metadata.of_request(own))
+        content_type = head.content_type
+        attributes = (*attributes, *metadata.of_acl(call.acl))
+    tags = metadata.tags_of_copy(call.headers, head.attributes)
+    if tags and metadata.takes_tags(call.headers):
+        _check_may_copy_tags(call, source, head)
+    attributes = metadata.with_tags(attributes, tags)
+    stored, checksum = await _stored_copy(call, content)
+    attributes = (*attributes, *metadata.of_checksum(checksum))
+    # recognise a retry by the request, not by its result: the source may have changed between two attempts
+    requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
+    write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
+    written = await write(call, stored, content_type, attributes, condition, write_id)
+    with once_written("copied, but it is not known when"):
+        now = await call.head(call.path)
+    copy = now.at(written.version) if now is not None else None
+    modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms
+    if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
+        is_there = copy is not None and copy.etag == written.etag
+        checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
+    about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
+    about += state_headers.of_write(call, stored.size_bytes, attributes)
+    return xml_response(
+        CopyObjectResult(modified_ms, written.etag or "", checksum.type if checksum else None, checksum), about
+    )
 
-    async def head(self, call: Call) -> Head:
-        """The object of a request, in its current version or the one named.
 
-        Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
-        """
-        version = versions.requested(call.arguments)
-        return versions.named(
-            call.found, call.key, call.authorized(call.path, await self._node.head(call.path)), version
-        )
+async def _stored_copy(call: Call, source: Content) -> tuple[Stored, Checksum | None]:
+    """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
 
-    async def _content(
-        self, call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None
-    ) -> Response:
-        start, end = span or (0, head.size_bytes)
-        status = 200 if span is None else 206
-        if call.request.method == "HEAD" or end == start:
-            return Response(status, about, b"", end - start)
-        if head.body is not None and key is None:
-            return Response(status, about, head.body[start:end], end - start)
-        body = await Content(self._node, call.path, head, key).for_response(start, end)
-        return Response(status, about, body, end - start)
+    With an archive, parts are never shared: they may have been evicted, and the copy has no record of where they
+    are archived. A source without a checksum was written by the native API, or imported; its copy gets one.
+    No two objects share a data key, so encrypted bodies are always stored again.
+    """
+    head, etag = source.head, source.head.etag or ""
+    checksum = metadata.checksum_in(head.attributes)
+    algorithm = checksum.algorithm if checksum is not None else Algorithm.CRC64NVME
+    if (named := call.headers.get("x-amz-checksum-algorithm")) is not None:
+        algorithm = algorithm_named("x-amz-checksum-algorithm", named)
+    is_plain = source.key is None and call.data_key is None
+    is_whole = is_plain and "-" not in etag and checksum is not None and algorithm is checksum.algorithm
+    rides = head.size_bytes == 0 or (head.body is not None and not call.found.is_versioned)
+    if is_whole and rides:
+        return Stored(head.body or b"", (), head.size_bytes, etag), checksum
+    is_same_slot = call.node.locate(source.path)[0] == call.node.locate(call.path)[0]
+    if is_whole and head.parts and is_same_slot and call.node.lag() is None:
+        return Stored(None, head.parts, head.size_bytes, etag), checksum
+    body = reading(source, (0, head.size_bytes), algorithm)
+    return await store(call, body), body.checksum
 
-    # -- copies
 
-    async def source(self, call: Call) -> tuple[CopySource, Content]:
-        """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
-        source = copy_source(call.headers["x-amz-copy-source"])
-        version = None if source.version_id is None else versions.read(source.version_id)
-        path = object_path(source.bucket, source.key)
-        try:
-            found = call.authorized(path, await self._node.head(path))
-            head = versions.named(call.found, source.key, found, version)
-        except MethodNotAllowed:
-            raise InvalidRequest(
-                "The source of a copy request may not specifically refer to a delete marker by version id."
-            ) from None
-        prefix = "x-amz-copy-source-if-"
-        values = [
-            call.headers.get(prefix + name) for name in ("match", "none-match", "modified-since", "unmodified-since")
-        ]
-        if conditions.read_verdict(head, *values) != "serve":
-            raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
-        key = await self.keys.of(call, head, sse.SOURCE)
-        return source, Content(self._node, path, revealed(head, key), key)
-
-    async def copy(self, call: Call) -> Response:
-        """CopyObject."""
-        directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
-        if directive not in ("COPY", "REPLACE"):
-            raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
-        condition = write_condition(call)
-        source, content = await self.source(call)
-        head, call = content.head, await self.keys.for_write(call)
-        is_itself = content.path == call.path and source.version_id is None
-        is_plain = content.key is None and call.data_key is None
-        if is_itself and is_plain and directive == "COPY" and not call.headers.keys() & _NOT_COPIED:
-            raise InvalidRequest(
-                "This copy request is illegal because it is trying to copy an object to itself without changing the "
-                "object's metadata, storage class, website redirect location or encryption attributes."
-            )
-        if head.size_bytes > PUT_BYTES_MAX:
-            raise InvalidRequest(
-                "The specified copy source is larger than the maximum allowable size for a copy source: "
-                f"{PUT_BYTES_MAX}"
-            )
-        if directive == "REPLACE":
-            attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
-        else:
-            own = {name: call.headers[name] for name in _NOT_COPIED if name in call.headers}
-            kept = metadata.without_checksum(head.attributes)
-            attributes = (*(pair for pair in kept if pair[0] not in _NOT_COPIED), *metadata.of_request(own))
-            content_type = head.content_type
-            attributes = (*attributes, *metadata.of_acl(call.acl))
-        tags = metadata.tags_of_copy(call.headers, head.attributes)
-        if tags and metadata.takes_tags(call.headers):
-            _check_may_copy_tags(call, source, head)
-        attributes = metadata.with_tags(attributes, tags)
-        stored, checksum = await self._stored_copy(call, content)
-        attributes = (*attributes, *metadata.of_checksum(checksum))
-        # recognise a retry by the request, not by its result: the source may have changed between two attempts
-        requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
-        write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
-        written = await self.write(call, stored, content_type, attributes, condition, write_id)
-        with once_written("copied, but it is not known when"):
-            now = call.authorized(call.path, await self._node.head(call.path))
-        copy = now.at(written.version) if now is not None else None
-        modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms
-        if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
-            is_there = copy is not None and copy.etag == written.etag
-            checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
-        about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
-        about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
-        return xml_response(xml.copied_object(shapes.Copied(modified_ms, written.etag or "", checksum)), about)
-
-    async def _stored_copy(self, call: Call, source: Content) -> tuple[Stored, Checksum | None]:
-        """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
-
-        With an archive, parts are never shared: they may have been evicted, and the copy has no record of where they
-        are archived. A source without a checksum was written by the native API, or imported; its copy gets one.
-        No two objects share a data key, so encrypted bodies are always stored again.
-        """
-        head, etag = source.head, source.head.etag or ""
-        checksum = metadata.checksum_in(head.attributes)
-        algorithm = checksum.algorithm if checksum is not None else Algorithm.CRC64NVME
-        if (named := call.headers.get("x-amz-checksum-algorithm")) is not None:
-            algorithm = algorithm_named("x-amz-checksum-algorithm", named)
-        is_plain = source.key is None and call.data_key is None
-        is_whole = is_plain and "-" not in etag and checksum is not None and algorithm is checksum.algorithm
-        rides = head.size_bytes == 0 or (head.body is not None and not call.found.is_versioned)
-        if is_whole and rides:
-            return Stored(head.body or b"", (), head.size_bytes, etag), checksum
-        is_same_slot = self._node.locate(source.path)[0] == self._node.locate(call.path)[0]
-        if is_whole and head.parts and is_same_slot and self._node.lag() is None:
-            return Stored(None, head.parts, head.size_bytes, etag), checksum
-        body = self.reading(source, (0, head.size_bytes), algorithm)
-        return await self.stored(call, body), body.checksum
-
-    def reading(self, content: Content, span: Span, algorithm: Algorithm | None) -> CheckedBody:
-        """An object's bytes as a body that can be stored elsewhere."""
-        return CheckedBody(Pieces(content, span), _UNSIGNED, {}, Declared(), algorithm)
+def reading(content: Content, span: Span, algorithm: Algorithm | None) -> CheckedBody:
+    """An object's bytes as a body that can be stored elsewhere."""
+    return CheckedBody(Pieces(content, span), _UNSIGNED, {}, Declared(), algorithm)
 
 
 class Pieces:

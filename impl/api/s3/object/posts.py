@@ -6,10 +6,11 @@ from urllib.parse import quote, urlsplit, urlunsplit
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
 from impl.api.s3.call import Call, xml_response
+from impl.api.s3.object import object_keys, objects
 from impl.api.s3.object.object_keys import encryption_headers
-from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire import metadata, shapes, xml
+from impl.api.s3.wire import metadata
 from impl.api.s3.wire.checksums import Algorithm, algorithm_named
+from impl.api.s3.wire.responses import PostResponse
 from impl.protocol.change import NO_CONDITION
 
 _ALGORITHM: Final = "x-amz-checksum-algorithm"
@@ -18,22 +19,16 @@ _NO_CONTENT: Final = 204
 _SEE_OTHER: Final = 303
 
 
-class Posts:
-    """The form uploads of one node."""
-
-    def __init__(self, objects: Objects) -> None:
-        self._objects = objects
-
-    async def post(self, call: Call) -> Response:
-        """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
-        body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
-        attributes = metadata.of_request(call.headers, call.acl)
-        call = await self._objects.keys.for_write(call)
-        stored = await self._objects.stored(call, body)
-        attributes = (*attributes, *metadata.of_checksum(body.checksum))
-        written = await self._objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
-        about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
-        return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
+async def post(call: Call) -> Response:
+    """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
+    body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
+    attributes = metadata.of_request(call.headers, call.acl)
+    call = await object_keys.for_write(call)
+    stored = await objects.store(call, body)
+    attributes = (*attributes, *metadata.of_checksum(body.checksum))
+    written = await objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
+    about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+    return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
 def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
@@ -48,8 +43,7 @@ def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
     status = _STATUSES.get(fields.get("success_action_status", ""), _NO_CONTENT)
     if status != 201:
         return Response(status, headers)
-    posted = shapes.PostedObject(location, call.bucket, call.key, etag)
-    return xml_response(xml.posted_object(posted), headers, status)
+    return xml_response(PostResponse(location, call.bucket, call.key, etag), headers, status)
 
 
 def _path(call: Call) -> str:

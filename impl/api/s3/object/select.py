@@ -12,44 +12,33 @@ from typing import Final
 from zlib import crc32
 
 from impl.api.http.exchange import Response
-from impl.api.s3 import documents
 from impl.api.s3.call import Call
-from impl.api.s3.object.objects import Objects
+from impl.api.s3.object import object_keys, objects
 from impl.errors import JobLimitExceeded
-from impl.node.interface import ObjectNode
 from impl.s3_errors import InvalidQuery, NotImplementedByS3
 from impl.services.encryption.streams import Content
 from impl.services.select.job import run_in_worker
 from impl.services.select.query import Ending, Job, SelectObjectContentRequest
-from impl.workers.pool import Workers
 
 EVENT_BYTES: Final = 256 * 1024
 _STRING: Final = 7
 """The type of a header's value in an event."""
 
 
-class Queries:
-    """The handler of SelectObjectContent."""
-
-    def __init__(self, node: ObjectNode, objects: Objects, workers: Workers) -> None:
-        self._workers = workers
-        self._node = node
-        self._objects = objects
-
-    async def select(self, call: Call) -> Response:
-        """The answer begins when the query has ended, so every error has its own status."""
-        head = await self._objects.head(call)  # first: its ACL may deny the request
-        request = await documents.read_as(call, SelectObjectContentRequest)
-        for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
-            if find_spec(module) is None:
-                raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
-        content = Content(self._node, call.path, head, await self._objects.keys.of(call, head))
-        try:
-            ending, records = await self._workers.run(partial(run_in_worker, Job(request, head.size_bytes)), content)
-        except JobLimitExceeded as error:
-            raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
-        events = b"".join(_events(request, ending, records))
-        return Response(200, (("Content-Type", "application/octet-stream"),), events, len(events))
+async def select(call: Call) -> Response:
+    """The answer begins when the query has ended, so every error has its own status."""
+    head = await objects.requested_version(call)  # first: its ACL may deny the request
+    request = await call.read(SelectObjectContentRequest)
+    for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
+        if find_spec(module) is None:
+            raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
+    content = Content(call.node, call.path, head, await object_keys.of(call, head))
+    try:
+        ending, records = await call.backend.workers.run(partial(run_in_worker, Job(request, head.size_bytes)), content)
+    except JobLimitExceeded as error:
+        raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
+    events = b"".join(_events(request, ending, records))
+    return Response(200, (("Content-Type", "application/octet-stream"),), events, len(events))
 
 
 def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes) -> Iterator[bytes]:

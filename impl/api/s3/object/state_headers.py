@@ -6,7 +6,6 @@ from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import Call, http_time
 from impl.api.s3.wire import lock_headers
 from impl.model import Attributes, Head
-from impl.node.interface import ObjectNode
 from impl.protocol.retention import lock_of
 from impl.protocol.tiering import EVICT_AFTER
 from impl.services.rules.elements import Subject
@@ -14,7 +13,7 @@ from impl.services.rules.lifecycle import Schedule
 from impl.services.rules.replication import STATUS
 
 
-def of_read(call: Call, version: Head, node: ObjectNode) -> dict[str, str]:
+def of_read(call: Call, version: Head) -> dict[str, str]:
     """For GetObject and HeadObject."""
     rules = call.found.documents
     headers = _of_lock(call, version) if rules.object_lock else {}
@@ -24,17 +23,17 @@ def of_read(call: Call, version: Head, node: ObjectNode) -> dict[str, str]:
     for name, value in version.attributes:
         if name == STATUS:
             headers["x-amz-replication-status"] = value
-        elif name == EVICT_AFTER and int(value) > node.quorum_time().earliest_ms:
+        elif name == EVICT_AFTER and int(value) > call.node.quorum_time().earliest_ms:
             headers["x-amz-restore"] = f'ongoing-request="false", expiry-date="{http_time(int(value))}"'
     return headers
 
 
-def of_write(call: Call, size_bytes: int, attributes: Attributes, node: ObjectNode) -> HeaderPairs:
+def of_write(call: Call, size_bytes: int, attributes: Attributes) -> HeaderPairs:
     """For a version that was just written."""
     if (lifecycle := call.found.documents.lifecycle) is None:
         return ()
     subject = Subject(call.key, size_bytes, attributes)
-    return _of_expiration(Schedule(lifecycle.rule), subject, node.quorum_time().latest_ms)
+    return _of_expiration(Schedule(lifecycle.rule), subject, call.node.quorum_time().latest_ms)
 
 
 def of_upload(call: Call, begun_ms: int) -> HeaderPairs:

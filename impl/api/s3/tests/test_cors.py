@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.s3.wire.cors import METHODS, actual, check_rules, preflight
-from impl.api.s3.wire.shapes import CorsRule
+from impl.api.s3.cors import METHODS, actual, check_rules, preflight
 from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, S3Error
+from impl.services.rules.bucket import CorsRule
 
 PATTERNS = st.sampled_from(["*", "http://*", "http://a.b", "http://*.b", "*.b", "http://a*a.b", "http://A.b", "null"])
 ORIGINS = st.sampled_from(["http://a.b", "http://.b", "http://c.a.b", "http://aa.b", "https://a.b", "null", "http://a"])

@@ -3,13 +3,13 @@
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.s3.bucket.listing import (
+from impl.api.s3.listing import (
     Nested,
+    Page,
     decode_token,
     encode_token,
     is_url_encoded,
@@ -32,11 +32,6 @@ DELIMITERS = st.sampled_from(["", "/", "a", "//", "a/", "\U0010ffff", "\x00"])
 MARKERS = st.none() | PREFIXES | KEYS
 
 
-class FakePage(msgspec.Struct, Generic[T], frozen=True):
-    items: list[tuple[str, T]]
-    next_after: str | None
-
-
 class FakeSource(Generic[T]):
     """A source over a dict. It scans at most `rows_max` rows at a time, some of which are `hidden`. If `hopeful`, it
     reports that there may be more until it has reached the end.
@@ -52,7 +47,7 @@ class FakeSource(Generic[T]):
         self.calls = 0
         self.items_read = 0
 
-    async def __call__(self, prefix: str, after: str | None, limit: int) -> FakePage[T]:
+    async def __call__(self, prefix: str, after: str | None, limit: int) -> Page[T]:
         assert 1 <= limit <= 1001
         assert len((after or "").encode()) <= 1027
         start = (after or "").encode()
@@ -62,7 +57,7 @@ class FakeSource(Generic[T]):
         self.items_read += len(seen)
         has_more = len(seen) < len(found) or (self._hopeful and bool(seen))
         items = [row for row in seen if row[0] not in self._hidden]
-        return FakePage(items, seen[-1][0] if has_more else None)
+        return Page(items, seen[-1][0] if has_more else None)
 
 
 def run(job: Coroutine[Any, Any, T]) -> T:

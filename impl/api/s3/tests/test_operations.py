@@ -13,9 +13,7 @@ from impl.access.auth.version_2 import SIGNED_ARGUMENTS
 from impl.api.http.exchange import Request
 from impl.api.s3.call import query_arguments
 from impl.api.s3.input_policy import EVERYWHERE
-from impl.api.s3.operations import ROWS
-from impl.api.s3.routing import SUB_RESOURCES, operation_of
-from impl.api.s3.rows import Row
+from impl.api.s3.operations import OPERATIONS, SUB_RESOURCES, S3Operation, operation_of
 from impl.api.s3.tests.botocore_rig import MODEL, serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.wire import sse
@@ -78,7 +76,7 @@ def elements(shape: Any) -> Iterator[str]:
         yield ""
 
 
-def row_for(operation: str) -> Row | None:
+def row_for(operation: str) -> S3Operation | None:
     """The row that a request for this operation is routed to, or None if it is refused."""
     http = MODEL.operation_model(operation).http
     path, _, query = http["requestUri"].partition("?")
@@ -96,11 +94,11 @@ def row_for(operation: str) -> Row | None:
 def test_every_operation_of_the_model_is_served_as_itself_or_refused() -> None:
     served = {name: row.name for name in MODEL.operation_names if (row := row_for(name)) is not None}
     assert {name: row for name, row in served.items() if name != row} == SAME
-    assert {row.name for row in ROWS} - served.keys() == NOT_AWS | OF_CONTROL
+    assert {row.name for row in OPERATIONS} - served.keys() == NOT_AWS | OF_CONTROL
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
-def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -> None:
+@pytest.mark.parametrize("row", OPERATIONS, ids=lambda row: row.name)
+def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: S3Operation) -> None:
     refused = {name for input_policy in row.inputs.refused for name in input_policy.names}
     harmless = {name for input_policy in row.inputs.harmless for name in input_policy.names}
     honoured = row.inputs.honoured
@@ -115,14 +113,14 @@ def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -
 
 def test_metrics_name_operations_as_boto3_does() -> None:
     client = boto3.session.Session().client("s3", region_name="us-east-1")
-    names = [row.metric.removeprefix("s3_") for row in ROWS if row.name not in OF_CONTROL]
+    names = [row.metric.removeprefix("s3_") for row in OPERATIONS if row.name not in OF_CONTROL]
     assert [name for name in names if not hasattr(client, name)] == ["post_object"]
     assert len(set(names)) == len(names)
 
 
 REFUSED = [
     (row, name)
-    for row in ROWS
+    for row in OPERATIONS
     if row.name not in NOT_AWS
     for input_policy in row.inputs.refused
     for name in input_policy.names
@@ -131,7 +129,7 @@ ELEMENTS = {(row.name, name) for row, name in REFUSED if name[0].isupper()}
 """The refused elements of bodies."""
 
 
-def request_with(row: Row, name: str, value: str = "x") -> dict[str, Any]:
+def request_with(row: S3Operation, name: str, value: str = "x") -> dict[str, Any]:
     method, level, sub_resource = row.place
     tags = f"/v20180820/tags/arn:aws:s3:::{BUCKET[1:]}"
     path = {"service": "/", "bucket": BUCKET, "object": f"{BUCKET}/k", "control": tags}[level]
@@ -152,7 +150,7 @@ def test_a_wish_that_is_not_granted_fails_the_request_and_changes_nothing() -> N
     async def story(face: Face) -> None:
         await face.request("PUT", f"{BUCKET}/k", body=b"kept")
         before = dict(face.node.heads)
-        unknown = [(row, "x-amz-new-in-2031") for row in ROWS if row.name not in NOT_AWS]
+        unknown = [(row, "x-amz-new-in-2031") for row in OPERATIONS if row.name not in NOT_AWS]
         for row, name in (*REFUSED, *unknown):
             if (row.name, name) in ELEMENTS:
                 continue
@@ -256,6 +254,8 @@ def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
 
 
 def test_version_2_signs_all_that_counts_of_the_query_of_an_object() -> None:
-    named = {name[1:] for row in ROWS if row.place[1] == "object" for name in row.inputs.honoured if name[0] == "?"}
+    named = {
+        name[1:] for row in OPERATIONS if row.place[1] == "object" for name in row.inputs.honoured if name[0] == "?"
+    }
     pages = {"max-parts", "part-number-marker"}
     assert (named | SUB_RESOURCES) - SIGNED_ARGUMENTS == pages

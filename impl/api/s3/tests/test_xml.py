@@ -1,185 +1,104 @@
-"""Our XML answers, parsed by botocore."""
+"""Our XML responses, parsed by botocore: each field arrives under a name that AWS's model has."""
 
 import xml.etree.ElementTree as ET
 from typing import Any
+from urllib.parse import quote
 
+import msgspec
 import pytest
-from botocore.parsers import ResponseParserError
+from botocore.parsers import ResponseParserError, RestXMLParser
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import inspect
 
 from impl.access.acl import PRIVATE, PUBLIC_READ
-from impl.api.s3.tests.botocore_rig import (
-    CHECKSUMS,
-    KINDS,
-    NUMBERS,
-    OWNERS,
-    TIMES_MS,
-    XML_TEXT,
-    kind_of,
-    moment,
-    owner_of,
-    parsed,
-    present,
-)
-from impl.api.s3.wire import shapes, xml
+from impl.api.s3.tests.botocore_rig import MODEL, XML_TEXT, moment, parsed, present
+from impl.api.s3.wire import acls, requests, responses, xml
 from impl.api.s3.wire.checksums import Checksum
-from impl.api.s3.wire.shapes import Owner
+from impl.api.s3.wire.requests import Owner
+from impl.services.rules.bucket import CorsRule, Tag
+
+NUMBERS = st.integers(0, 253402300799999)
+"""Up to the last millisecond of the year 9999."""
+RESULTS = {
+    "ListBuckets": responses.ListAllMyBucketsResult,
+    "ListObjectVersions": responses.ListVersionsResult,
+    "ListMultipartUploads": responses.ListMultipartUploadsResult,
+    "ListParts": responses.ListPartsResult,
+    "CreateMultipartUpload": responses.InitiateMultipartUploadResult,
+    "CompleteMultipartUpload": responses.CompleteMultipartUploadResult,
+    "CopyObject": responses.CopyObjectResult,
+    "UploadPartCopy": responses.CopyPartResult,
+    "DeleteObjects": responses.DeleteResult,
+    "GetObjectAttributes": responses.GetObjectAttributesResponse,
+    "GetBucketPolicyStatus": responses.PolicyStatus,
+}
+ENCODED = {"Key", "Prefix", "Delimiter", "KeyMarker", "NextKeyMarker"}
+"""What `encoding-type=url` applies to."""
 
 
-def checksum_of(checksum: Checksum | None, with_type: bool = False) -> dict[str, Any]:
-    if checksum is None:
-        return {}
-    kind = {"ChecksumType": checksum.type} if with_type else {}
-    return {f"Checksum{checksum.algorithm}": checksum.value} | kind
+def values(schema: Any) -> st.SearchStrategy[Any]:
+    match schema:
+        case inspect.Metadata():
+            return values(schema.type)
+        case inspect.UnionType():
+            return st.one_of(*map(values, schema.types))
+        case inspect.ListType():
+            return st.lists(values(schema.item_type), max_size=3)
+        case inspect.StructType():
+            return st.builds(schema.cls, **{field.name: values(field.type) for field in schema.fields})
+        case inspect.EnumType() | inspect.LiteralType():
+            return st.sampled_from(list[Any](schema.cls if isinstance(schema, inspect.EnumType) else schema.values))
+    scalars: dict[type, st.SearchStrategy[Any]] = {
+        inspect.StrType: XML_TEXT,
+        inspect.IntType: NUMBERS,
+        inspect.BoolType: st.booleans(),
+        inspect.NoneType: st.none(),
+    }
+    return scalars[type(schema)]
 
 
-PARTS = st.builds(
-    shapes.PartEntry,
-    number=NUMBERS,
-    modified_at_ms=TIMES_MS,
-    etag=XML_TEXT,
-    size_bytes=NUMBERS,
-    checksum=CHECKSUMS,
-)
+def as_boto(struct: Any, shape: Any, is_encoded: bool) -> dict[str, Any]:
+    """What botocore should make of a struct. Raises KeyError for an element that the model lacks."""
+    members = {member.serialization.get("name", name): (name, member) for name, member in shape.members.items()}
+    found: dict[str, Any] = {"Buckets": []} if "Buckets" in members else {}
+    for field in msgspec.structs.fields(struct):
+        given = getattr(struct, field.name)
+        for each in given if isinstance(given, list) else [] if given is None else [given]:
+            wire, value = field.encode_name, each
+            if isinstance(each, Checksum):
+                wire, value = f"Checksum{each.algorithm}", each.value
+            elif wire == "Versions":
+                wire = "Version" if isinstance(each, responses.VersionEntry) else "DeleteMarker"
+            elif wire == "ETag" and not isinstance(struct, responses.GetObjectAttributesResponse):
+                value = f'"{each}"'
+            elif wire in ENCODED and is_encoded:
+                value = quote(each)
+            name, member = members[wire]
+            is_list = member.type_name == "list"
+            if isinstance(value, msgspec.Struct):
+                value = as_boto(value, member.member if is_list else member, is_encoded)
+            value = moment(each) if member.type_name == "timestamp" else value
+            found[name] = [*found.get(name, ()), value] if is_list else value
+    return found
 
 
-@given(
-    st.builds(
-        shapes.ListedParts,
-        bucket=XML_TEXT,
-        key=XML_TEXT,
-        upload_id=XML_TEXT,
-        initiator=OWNERS,
-        owner=OWNERS,
-        part_number_marker=NUMBERS,
-        max_parts=NUMBERS,
-        parts=st.lists(PARTS, max_size=3),
-        next_part_number_marker=st.none() | NUMBERS,
-        storage_class=XML_TEXT,
-        **KINDS,
-    )
-)
-def test_a_list_of_parts_has_all_fields(listed: shapes.ListedParts) -> None:
-    assert parsed("ListParts", xml.list_parts(listed)) == present(
-        Bucket=listed.bucket,
-        Key=listed.key,
-        UploadId=listed.upload_id,
-        Initiator=owner_of(listed.initiator),
-        Owner=owner_of(listed.owner),
-        StorageClass=listed.storage_class,
-        PartNumberMarker=listed.part_number_marker,
-        NextPartNumberMarker=listed.next_part_number_marker,
-        MaxParts=listed.max_parts,
-        IsTruncated=listed.next_part_number_marker is not None,
-        **kind_of(listed),
-        Parts=[
-            {
-                "PartNumber": part.number,
-                "LastModified": moment(part.modified_at_ms),
-                "ETag": f'"{part.etag}"',
-                "Size": part.size_bytes,
-            }
-            | checksum_of(part.checksum)
-            for part in listed.parts
-        ],
-    )
+@pytest.mark.parametrize("operation", RESULTS)
+@given(data=st.data())
+def test_botocore_reads_every_field_of_a_result(operation: str, data: st.DataObject) -> None:
+    result = data.draw(values(inspect.type_info(RESULTS[operation])))
+    shape = MODEL.operation_model(operation).output_shape
+    found = RestXMLParser().parse({"body": xml.write(result), "headers": {}, "status_code": 200}, shape)
+    del found["ResponseMetadata"]
+    if payload := shape.serialization.get("payload"):
+        found, shape = found[payload], shape.members[payload]
+    assert found == as_boto(result, shape, bool(getattr(result, "encoding_type", None)))
 
 
-@given(st.builds(shapes.Copied, modified_at_ms=TIMES_MS, etag=XML_TEXT, checksum=CHECKSUMS))
-def test_a_copy_has_the_fields_of_the_new_object(copied: shapes.Copied) -> None:
-    expected = {"LastModified": moment(copied.modified_at_ms), "ETag": f'"{copied.etag}"'}
-    as_object = parsed("CopyObject", xml.copied_object(copied))["CopyObjectResult"]
-    as_part = parsed("UploadPartCopy", xml.copied_part(copied))["CopyPartResult"]
-    assert as_object == expected | checksum_of(copied.checksum, with_type=True)
-    assert as_part == expected | checksum_of(copied.checksum)
-
-
-@given(
-    st.builds(
-        shapes.CompletedUpload, location=XML_TEXT, bucket=XML_TEXT, key=XML_TEXT, etag=XML_TEXT, checksum=CHECKSUMS
-    )
-)
-def test_a_completed_upload_has_the_fields_of_the_new_object(completed: shapes.CompletedUpload) -> None:
-    expected = {"Location": completed.location, "Bucket": completed.bucket, "Key": completed.key}
-    assert parsed("CompleteMultipartUpload", xml.completed_upload(completed)) == (
-        expected | {"ETag": f'"{completed.etag}"'} | checksum_of(completed.checksum, with_type=True)
-    )
-
-
-@given(st.builds(shapes.NewUpload, bucket=XML_TEXT, key=XML_TEXT, upload_id=XML_TEXT))
-def test_a_new_upload_has_its_id(upload: shapes.NewUpload) -> None:
-    expected = {"Bucket": upload.bucket, "Key": upload.key, "UploadId": upload.upload_id}
-    assert parsed("CreateMultipartUpload", xml.new_upload(upload)) == expected
-
-
-@given(
-    st.builds(
-        shapes.DeleteResult,
-        deleted=st.lists(
-            st.builds(
-                shapes.Deleted,
-                key=XML_TEXT,
-                version_id=st.none() | XML_TEXT,
-                delete_marker=st.booleans(),
-                delete_marker_version_id=st.none() | XML_TEXT,
-            ),
-            max_size=3,
-        ),
-        errors=st.lists(
-            st.builds(
-                shapes.NotDeleted,
-                key=XML_TEXT,
-                version_id=st.none() | XML_TEXT,
-                code=XML_TEXT,
-                message=XML_TEXT,
-            ),
-            max_size=3,
-        ),
-    )
-)
-def test_a_delete_of_many_reports_each_key(result: shapes.DeleteResult) -> None:
-    assert parsed("DeleteObjects", xml.delete_result(result)) == present(
-        Deleted=[
-            present(
-                Key=deleted.key,
-                VersionId=deleted.version_id,
-                DeleteMarker=deleted.delete_marker or None,
-                DeleteMarkerVersionId=deleted.delete_marker_version_id,
-            )
-            for deleted in result.deleted
-        ],
-        Errors=[
-            present(Key=failed.key, VersionId=failed.version_id, Code=failed.code, Message=failed.message)
-            for failed in result.errors
-        ],
-    )
-
-
-@given(
-    st.builds(
-        shapes.ListedBuckets,
-        owner=OWNERS,
-        buckets=st.lists(
-            st.builds(shapes.BucketEntry, name=XML_TEXT, created_at_ms=TIMES_MS, region=st.none() | XML_TEXT)
-        ),
-        prefix=st.none() | XML_TEXT,
-        continuation_token=st.none() | XML_TEXT,
-    )
-)
-def test_a_list_of_buckets_has_all_fields(listed: shapes.ListedBuckets) -> None:
-    buckets = [
-        present(Name=bucket.name, CreationDate=moment(bucket.created_at_ms), BucketRegion=bucket.region)
-        for bucket in listed.buckets
-    ]
-    expected = present(Owner=owner_of(listed.owner), Prefix=listed.prefix, ContinuationToken=listed.continuation_token)
-    assert parsed("ListBuckets", xml.list_buckets(listed)) == expected | {"Buckets": buckets}
-
-
-@given(st.lists(st.builds(shapes.Tag, key=XML_TEXT, value=XML_TEXT)))
-def test_tags_are_written(tags: list[shapes.Tag]) -> None:
+@given(st.lists(st.builds(Tag, key=XML_TEXT, value=XML_TEXT)))
+def test_tags_are_written(tags: list[Tag]) -> None:
     expected = {"TagSet": [{"Key": tag.key, "Value": tag.value} for tag in tags]}
-    assert parsed("GetObjectTagging", xml.tagging(tags)) == expected
+    assert parsed("GetObjectTagging", xml.write(requests.Tagging(tuple(tags)))) == expected
 
 
 TEXTS = st.lists(XML_TEXT, min_size=1, max_size=3).map(tuple)
@@ -188,7 +107,7 @@ TEXTS = st.lists(XML_TEXT, min_size=1, max_size=3).map(tuple)
 @given(
     st.lists(
         st.builds(
-            shapes.CorsRule,
+            CorsRule,
             allowed_origins=TEXTS,
             allowed_methods=TEXTS,
             allowed_headers=TEXTS | st.just(()),
@@ -198,8 +117,8 @@ TEXTS = st.lists(XML_TEXT, min_size=1, max_size=3).map(tuple)
         )
     )
 )
-def test_cors_rules_are_written(rules: list[shapes.CorsRule]) -> None:
-    assert parsed("GetBucketCors", xml.cors_configuration(rules)) == present(
+def test_cors_rules_are_written(rules: list[CorsRule]) -> None:
+    assert parsed("GetBucketCors", xml.write(requests.CORSConfiguration(tuple(rules)))) == present(
         CORSRules=[
             present(
                 ID=rule.id,
@@ -214,29 +133,27 @@ def test_cors_rules_are_written(rules: list[shapes.CorsRule]) -> None:
     )
 
 
-@given(OWNERS)
+@given(values(inspect.type_info(Owner)))
 def test_canned_acls_are_written_as_grants(owner: Owner) -> None:
-    grantee = present(Type="CanonicalUser", **owner_of(owner) or {})
+    named = present(ID=owner.id, DisplayName=owner.display_name)
+    grantee = {"Type": "CanonicalUser", **named}
     full = {"Grantee": grantee, "Permission": "FULL_CONTROL"}
     everyone = {"Type": "Group", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
-    private = parsed("GetBucketAcl", xml.access_control_policy(owner, PRIVATE))
-    public = parsed("GetObjectAcl", xml.access_control_policy(owner, PUBLIC_READ))
-    assert private == {"Owner": owner_of(owner), "Grants": [full]}
+    private = parsed("GetBucketAcl", xml.write(acls.policy_of(owner, PRIVATE)))
+    public = parsed("GetObjectAcl", xml.write(acls.policy_of(owner, PUBLIC_READ)))
+    assert private == {"Owner": named, "Grants": [full]}
     assert public["Grants"] == [full, {"Grantee": everyone, "Permission": "READ"}]
 
 
 def test_versioning_that_was_never_set_has_no_status() -> None:
-    assert parsed("GetBucketVersioning", xml.versioning_configuration(None)) == {}
-    assert parsed("GetBucketVersioning", xml.versioning_configuration("Suspended")) == {"Status": "Suspended"}
-
-
-@pytest.mark.parametrize("region, text", [("us-east-1", None), ("eu-west-1", "eu-west-1")])
-def test_a_bucket_has_its_region(region: str, text: str | None) -> None:
-    assert ET.fromstring(xml.location_constraint(region)).text == text
+    assert parsed("GetBucketVersioning", xml.write(requests.VersioningConfiguration(None))) == {}
+    assert parsed("GetBucketVersioning", xml.write(requests.VersioningConfiguration("Suspended"))) == {
+        "Status": "Suspended"
+    }
 
 
 def test_a_form_upload_is_answered_without_a_namespace() -> None:
-    document = ET.fromstring(xml.posted_object(shapes.PostedObject("http://h/b/k", "b", "k", "e")))
+    document = ET.fromstring(xml.write(responses.PostResponse("http://h/b/k", "b", "k", "e")))
     assert [(child.tag, child.text) for child in document] == [
         ("Location", "http://h/b/k"),
         ("Bucket", "b"),
@@ -247,7 +164,7 @@ def test_a_form_upload_is_answered_without_a_namespace() -> None:
 
 @given(st.text(st.characters(), max_size=20))
 def test_a_key_that_xml_cannot_express_is_never_written_as_another(key: str) -> None:
-    body = xml.new_upload(shapes.NewUpload("b", key, "u")).decode()
+    body = xml.write(responses.InitiateMultipartUploadResult("b", key, "u")).decode()
     try:
         found = parsed("CreateMultipartUpload", body.encode())["Key"]
     except ResponseParserError:

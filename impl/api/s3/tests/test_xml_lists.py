@@ -1,265 +1,104 @@
-"""Our XML listings, parsed by botocore, with and without url-encoded names."""
+"""Listings from the API, parsed by botocore, with and without url-encoded names."""
 
 import xml.etree.ElementTree as ET
-from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlencode
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from impl.api.s3.tests.botocore_rig import (
-    ANY_TEXT,
-    KINDS,
-    NUMBERS,
-    OWNERS,
-    TIMES_MS,
-    XML_TEXT,
-    kind_of,
-    moment,
-    owner_of,
-    parsed,
-    present,
-)
-from impl.api.s3.wire import shapes, xml
-from impl.api.s3.wire.shapes import Owner
+from impl.api.s3.tests.botocore_rig import XML_TEXT, moment, parsed, present
+from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.wire import xml
+from impl.api.s3.wire.requests import Owner, VersioningConfiguration
+from impl.api.s3.wire.responses import CommonPrefix, ListBucketResult, contents_of
+from impl.services.buckets.registers import write_bucket
+from impl.services.rules.bucket import placeholder
+from impl.storage.tests.rig import head
+from impl.summary import summary_of
+
+NAMES = st.tuples(XML_TEXT, st.none()) | st.tuples(st.text(st.characters(codec="utf-8"), max_size=20), st.just("url"))
+"""Names that XML can represent, unencoded, or arbitrary names, url-encoded."""
 
 
-def prefixes_of(names: list[str]) -> list[dict[str, str]]:
-    return [{"Prefix": name} for name in names]
+async def listed(face: Face, operation: str, **arguments: object) -> Any:
+    query = {name.replace("_", "-"): value for name, value in arguments.items() if value is not None}
+    return parsed(operation, (await face.request("GET", BUCKET, urlencode(query))).body)
 
 
-def object_of(entry: shapes.ObjectEntry) -> dict[str, Any]:
-    return present(
-        Key=entry.key,
-        LastModified=moment(entry.modified_at_ms),
-        ETag=f'"{entry.etag}"',
-        Size=entry.size_bytes,
-        StorageClass=entry.storage_class,
-        Owner=owner_of(entry.owner),
-        **kind_of(entry, in_list=True),
-    )
+@given(NAMES)
+def test_a_list_of_objects_has_all_fields(named: tuple[str, str | None]) -> None:
+    prefix, encoding = named
 
-
-def objects(names: st.SearchStrategy[str]) -> st.SearchStrategy[list[shapes.ObjectEntry]]:
-    entry = st.builds(
-        shapes.ObjectEntry,
-        key=names,
-        modified_at_ms=TIMES_MS,
-        etag=XML_TEXT,
-        size_bytes=NUMBERS,
-        storage_class=XML_TEXT,
-        owner=st.none() | OWNERS,
-        **KINDS,
-    )
-    return st.lists(entry, max_size=3)
-
-
-Build = Callable[[st.SearchStrategy[str], st.SearchStrategy[bool]], st.SearchStrategy[Any]]
-
-
-def in_both_encodings(build: Build) -> st.SearchStrategy[Any]:
-    """Names that XML can represent, unencoded, or arbitrary names, url-encoded."""
-    return build(XML_TEXT, st.just(False)) | build(ANY_TEXT, st.just(True))
-
-
-def listed_objects(names: st.SearchStrategy[str], encoded: st.SearchStrategy[bool]) -> st.SearchStrategy[Any]:
-    return st.builds(
-        shapes.ListedObjects,
-        bucket=XML_TEXT,
-        prefix=names,
-        delimiter=names,
-        marker=names,
-        max_keys=NUMBERS,
-        objects=objects(names),
-        common_prefixes=st.lists(names, max_size=3),
-        next_marker=st.none() | names.filter(bool),
-        url_encoded=encoded,
-    )
-
-
-@given(in_both_encodings(listed_objects))
-def test_a_list_of_objects_has_all_fields(listed: shapes.ListedObjects) -> None:
-    assert parsed("ListObjects", xml.list_objects(listed)) == present(
-        Name=listed.bucket,
-        Prefix=quote(listed.prefix) if listed.url_encoded else listed.prefix,  # botocore does not decode this one
-        Marker=listed.marker,
-        NextMarker=listed.next_marker if listed.delimiter else None,
-        MaxKeys=listed.max_keys,
-        Delimiter=listed.delimiter or None,
-        EncodingType="url" if listed.url_encoded else None,
-        IsTruncated=listed.next_marker is not None,
-        Contents=[object_of(entry) for entry in listed.objects],
-        CommonPrefixes=prefixes_of(listed.common_prefixes),
-    )
-
-
-def listed_objects_v2(names: st.SearchStrategy[str], encoded: st.SearchStrategy[bool]) -> st.SearchStrategy[Any]:
-    return st.builds(
-        shapes.ListedObjectsV2,
-        bucket=XML_TEXT,
-        prefix=names,
-        delimiter=names,
-        max_keys=NUMBERS,
-        objects=objects(names),
-        common_prefixes=st.lists(names, max_size=3),
-        continuation_token=st.none() | XML_TEXT,
-        next_continuation_token=st.none() | XML_TEXT,
-        start_after=st.none() | names,
-        url_encoded=encoded,
-    )
-
-
-@given(in_both_encodings(listed_objects_v2))
-def test_a_list_of_objects_in_version_2_has_all_fields(listed: shapes.ListedObjectsV2) -> None:
-    assert parsed("ListObjectsV2", xml.list_objects_v2(listed)) == present(
-        Name=listed.bucket,
-        Prefix=listed.prefix,
-        StartAfter=listed.start_after or None,
-        ContinuationToken=listed.continuation_token,
-        NextContinuationToken=listed.next_continuation_token,
-        KeyCount=len(listed.objects) + len(listed.common_prefixes),
-        MaxKeys=listed.max_keys,
-        Delimiter=listed.delimiter or None,
-        EncodingType="url" if listed.url_encoded else None,
-        IsTruncated=listed.next_continuation_token is not None,
-        Contents=[object_of(entry) for entry in listed.objects],
-        CommonPrefixes=prefixes_of(listed.common_prefixes),
-    )
-
-
-def version_of(entry: shapes.VersionEntry) -> dict[str, Any]:
-    named = present(
-        Key=entry.key,
-        VersionId=entry.version_id,
-        IsLatest=entry.is_latest,
-        LastModified=moment(entry.modified_at_ms),
-        Owner=owner_of(entry.owner),
-    )
-    if entry.is_delete_marker:
-        return named
-    kept = {"ETag": f'"{entry.etag}"', "Size": entry.size_bytes, "StorageClass": entry.storage_class}
-    return named | kept | kind_of(entry, in_list=True)
-
-
-def listed_versions(names: st.SearchStrategy[str], encoded: st.SearchStrategy[bool]) -> st.SearchStrategy[Any]:
-    entry = st.builds(
-        shapes.VersionEntry,
-        key=names,
-        version_id=XML_TEXT,
-        is_latest=st.booleans(),
-        modified_at_ms=TIMES_MS,
-        etag=XML_TEXT,
-        size_bytes=NUMBERS,
-        is_delete_marker=st.booleans(),
-        storage_class=XML_TEXT,
-        owner=st.none() | OWNERS,
-        **KINDS,
-    )
-    return st.builds(
-        shapes.ListedVersions,
-        bucket=XML_TEXT,
-        prefix=names,
-        delimiter=names,
-        key_marker=names,
-        version_id_marker=XML_TEXT,
-        max_keys=NUMBERS,
-        versions=st.lists(entry, max_size=4),
-        common_prefixes=st.lists(names, max_size=3),
-        next_key_marker=st.none() | names.filter(bool),
-        next_version_id_marker=st.none() | XML_TEXT,
-        url_encoded=encoded,
-    )
-
-
-@given(in_both_encodings(listed_versions))
-def test_a_list_of_versions_has_all_fields(listed: shapes.ListedVersions) -> None:
-    assert parsed("ListObjectVersions", xml.list_versions(listed)) == present(
-        Name=listed.bucket,
-        Prefix=listed.prefix,
-        KeyMarker=listed.key_marker,
-        VersionIdMarker=listed.version_id_marker,
-        NextKeyMarker=listed.next_key_marker,
-        NextVersionIdMarker=listed.next_version_id_marker,
-        MaxKeys=listed.max_keys,
-        Delimiter=listed.delimiter or None,
-        EncodingType="url" if listed.url_encoded else None,
-        IsTruncated=listed.next_key_marker is not None,
-        Versions=[version_of(entry) for entry in listed.versions if not entry.is_delete_marker],
-        DeleteMarkers=[version_of(entry) for entry in listed.versions if entry.is_delete_marker],
-        CommonPrefixes=prefixes_of(listed.common_prefixes),
-    )
-
-
-def listed_uploads(names: st.SearchStrategy[str], encoded: st.SearchStrategy[bool]) -> st.SearchStrategy[Any]:
-    entry = st.builds(
-        shapes.UploadEntry,
-        key=names,
-        upload_id=XML_TEXT,
-        initiator=OWNERS,
-        owner=OWNERS,
-        initiated_at_ms=TIMES_MS,
-        storage_class=XML_TEXT,
-        **KINDS,
-    )
-    return st.builds(
-        shapes.ListedUploads,
-        bucket=XML_TEXT,
-        prefix=names,
-        delimiter=names,
-        key_marker=names,
-        upload_id_marker=XML_TEXT,
-        max_uploads=NUMBERS,
-        uploads=st.lists(entry, max_size=3),
-        common_prefixes=st.lists(names, max_size=3),
-        next_key_marker=st.none() | names.filter(bool),
-        next_upload_id_marker=st.none() | XML_TEXT,
-        url_encoded=encoded,
-    )
-
-
-@given(in_both_encodings(listed_uploads))
-def test_a_list_of_uploads_has_all_fields(listed: shapes.ListedUploads) -> None:
-    found = parsed("ListMultipartUploads", xml.list_uploads(listed))
-    if found.get("EncodingType") == "url":  # botocore does not request it here
-        for name in ("Prefix", "Delimiter", "KeyMarker", "NextKeyMarker"):
-            if name in found:
-                found[name] = unquote(found[name])
-        for upload in found.get("Uploads", []):
-            upload["Key"] = unquote(upload["Key"])
-        for group in found.get("CommonPrefixes", []):
-            group["Prefix"] = unquote(group["Prefix"])
-    assert found == present(
-        Bucket=listed.bucket,
-        Prefix=listed.prefix,
-        KeyMarker=listed.key_marker,
-        UploadIdMarker=listed.upload_id_marker,
-        NextKeyMarker=listed.next_key_marker,
-        NextUploadIdMarker=listed.next_upload_id_marker,
-        MaxUploads=listed.max_uploads,
-        Delimiter=listed.delimiter or None,
-        EncodingType="url" if listed.url_encoded else None,
-        IsTruncated=listed.next_key_marker is not None,
-        CommonPrefixes=prefixes_of(listed.common_prefixes),
-        Uploads=[
-            present(
-                Key=upload.key,
-                UploadId=upload.upload_id,
-                Initiator=owner_of(upload.initiator),
-                Owner=owner_of(upload.owner),
-                StorageClass=upload.storage_class,
-                Initiated=moment(upload.initiated_at_ms),
-                **kind_of(upload),
+    async def story(face: Face) -> None:
+        for key in ("a", "b", "c&1", "d"):
+            await face.request(
+                "PUT", f"{BUCKET}/{quote(prefix + key)}", "", b"body", {"x-amz-storage-class": "GLACIER_IR"}
             )
-            for upload in listed.uploads
-        ],
-    )
+        stored = face.node.heads[f"{BUCKET[1:]}/{prefix}b"]
+        entry: dict[str, Any] = {
+            "Key": f"{prefix}b",
+            "LastModified": moment(stored.updated_at_ms),
+            "ETag": f'"{stored.etag}"',
+            "Size": 4,
+        }
+        entry |= {"StorageClass": "GLACIER_IR", "ChecksumAlgorithm": ["CRC64NVME"], "ChecksumType": "FULL_OBJECT"}
+        asked = {"prefix": prefix, "delimiter": "&", "max_keys": 2, "encoding_type": encoding}
+        both = present(Name=BUCKET[1:], MaxKeys=2, Delimiter="&", EncodingType=encoding, IsTruncated=True)
+        both |= {"Contents": [entry], "CommonPrefixes": [{"Prefix": f"{prefix}c&"}]}
+
+        first = await listed(face, "ListObjects", marker=f"{prefix}a", **asked)
+        assert first["Contents"][0].pop("Owner").keys() == {"ID", "DisplayName"}
+        assert first.pop("Prefix") == (quote(prefix) if encoding else prefix)  # botocore does not decode this one
+        assert first == both | {"Marker": f"{prefix}a", "NextMarker": f"{prefix}c&"}
+        assert "NextMarker" not in await listed(face, "ListObjects", **asked | {"delimiter": None})
+
+        second = await listed(face, "ListObjectsV2", list_type=2, start_after=f"{prefix}a", **asked)
+        token = second.pop("NextContinuationToken")
+        assert second == both | {"Prefix": prefix, "StartAfter": f"{prefix}a", "KeyCount": 2}
+        last = await listed(face, "ListObjectsV2", list_type=2, continuation_token=token, **asked)
+        assert (last["ContinuationToken"], last["KeyCount"], last["IsTruncated"]) == (token, 1, False)
+        assert "NextContinuationToken" not in last
+
+    run(story)
+
+
+@given(NAMES)
+def test_lists_of_versions_and_uploads_say_where_they_continue(named: tuple[str, str | None]) -> None:
+    prefix, encoding = named
+
+    async def story(face: Face) -> None:
+        for key in "ab":
+            await face.request("PUT", f"{BUCKET}/{quote(prefix + key)}")
+            await face.request("POST", f"{BUCKET}/{quote(prefix + key)}", "uploads")
+        for most, following in ((1, f"{prefix}a"), (2, "")):
+            versions = await listed(face, "ListObjectVersions", versions="", max_keys=most, encoding_type=encoding)
+            uploads = await listed(face, "ListMultipartUploads", uploads="", max_uploads=most, encoding_type=encoding)
+            assert versions["IsTruncated"] == uploads["IsTruncated"] == bool(following)
+            marker = uploads.get("NextKeyMarker", "")  # botocore does not decode uploads
+            assert versions.get("NextKeyMarker", "") == (unquote(marker) if encoding else marker) == following
+            assert len(versions["Versions"]) == len(uploads["Uploads"]) == most
+
+    run(story)
 
 
 def test_a_list_has_the_bytes_that_s3_sends() -> None:
-    entry = shapes.ObjectEntry("a&b <c>", 1255369830123, "5f3a", 434234, owner=Owner("75aa", "mtd"))
-    listed = shapes.ListedObjects("quotes", "N", "/", "Ned", 40, [entry], ["N/"], next_marker="N/")
-    assert xml.list_objects(listed).decode() == (
+    summary = summary_of("", replace(head(1, None), updated_at_ms=1255369830123, etag="5f3a", size_bytes=434234))
+    listed = ListBucketResult(
+        name="quotes",
+        prefix="N",
+        marker="Ned",
+        next_marker="N/",
+        max_keys=40,
+        delimiter="/",
+        encoding_type=None,
+        is_truncated=True,
+        contents=contents_of([("a&b <c>", summary)], Owner("75aa", "mtd"), None),
+        common_prefixes=[CommonPrefix("N/")],
+    )
+    assert xml.write(listed).decode() == (
         '<?xml version="1.0" encoding="UTF-8"?>\n'
         '<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Name>quotes</Name><Prefix>N</Prefix>'
         "<Marker>Ned</Marker><NextMarker>N/</NextMarker><MaxKeys>40</MaxKeys><Delimiter>/</Delimiter>"
@@ -271,7 +110,20 @@ def test_a_list_has_the_bytes_that_s3_sends() -> None:
 
 
 def test_versions_and_markers_keep_their_order() -> None:
-    versions = [shapes.VersionEntry("k", str(place), False, 0, is_delete_marker=place == 1) for place in range(3)]
-    document = ET.fromstring(xml.list_versions(shapes.ListedVersions("b", "", "", "", "", 9, versions, [])))
-    tags = [child.tag.rpartition("}")[2] for child in document]
-    assert tags[-3:] == ["Version", "DeleteMarker", "Version"]
+    async def story(face: Face) -> None:
+        await face.request("PUT", BUCKET, "versioning", xml.write(VersioningConfiguration("Enabled")))
+        for method in ("PUT", "DELETE", "PUT"):
+            await face.request(method, f"{BUCKET}/k")
+        document = ET.fromstring((await face.request("GET", BUCKET, "versions")).body)
+        assert [child.tag.rpartition("}")[2] for child in document][-3:] == ["Version", "DeleteMarker", "Version"]
+
+    run(story)
+
+
+@pytest.mark.parametrize("region, text", [("us-east-1", None), ("eu-west-1", "eu-west-1")])
+def test_a_bucket_has_its_region(region: str, text: str | None) -> None:
+    async def story(face: Face) -> None:
+        await write_bucket(face.node, placeholder("other", 0, region), "etag")
+        assert ET.fromstring((await face.request("GET", "/other", "location")).body).text == text
+
+    run(story)

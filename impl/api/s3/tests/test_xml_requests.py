@@ -11,18 +11,13 @@ from hypothesis import strategies as st
 
 from impl.access.acl import GROUPS, OWNER, PERMISSIONS, PUBLIC_READ, Acl, Grant, decode_acl, encode_acl
 from impl.access.arns import canonical_user_id
+from impl.api.s3.operations import OPERATIONS
 from impl.api.s3.tests.botocore_rig import XML_TEXT, serialised
-from impl.api.s3.wire import acls, xml, xml_requests
+from impl.api.s3.tests.face import Face, run
+from impl.api.s3.wire import acls, requests, xml
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
-from impl.api.s3.wire.shapes import (
-    CompletePart,
-    CorsRule,
-    CreateBucket,
-    DeleteRequest,
-    DeleteTarget,
-    Owner,
-    Tag,
-)
+from impl.api.s3.wire.requests import CreateBucketConfiguration, Delete, DeleteTarget, Owner
+from impl.api.s3.wire.tags import check_tags
 from impl.s3_errors import (
     BadRequest,
     IllegalVersioningConfigurationException,
@@ -35,17 +30,19 @@ from impl.s3_errors import (
     NotImplementedByS3,
     S3Error,
 )
-from impl.services.rules.bucket import Bucket
+from impl.services.rules.bucket import Bucket, CorsRule, Tag
 
+REFUSED = next(each for each in OPERATIONS if each.name == "CreateBucket").inputs.refused_elements
 READERS: list[Callable[[bytes], Any]] = [
-    xml_requests.complete_multipart_upload,
-    xml_requests.delete,
-    xml_requests.versioning_configuration,
-    lambda body: xml_requests.tagging(body, 10),
-    xml_requests.cors_configuration,
-    xml_requests.create_bucket_configuration,
-    xml_requests.access_control_policy,
+    lambda body: xml.read(body, requests.CompleteMultipartUpload),
+    lambda body: xml.read(body, Delete),
+    lambda body: xml.read(body, requests.VersioningConfiguration),
+    lambda body: check_tags(xml.read(body, requests.Tagging).tags, 10),
+    lambda body: xml.read(body, requests.CORSConfiguration),
+    lambda body: xml.read(body, CreateBucketConfiguration, REFUSED),
+    lambda body: xml.read(body, requests.AccessControlPolicy),
 ]
+RULE = "<CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>%s</CORSRule>"
 # botocore writes \r unescaped, which XML parsers read as \n
 WRITTEN = XML_TEXT.map(lambda text: text.replace("\r", ""))
 ETAGS = st.from_regex("[0-9a-f]{32}(-[0-9]+)?", fullmatch=True)
@@ -63,8 +60,8 @@ def test_parts_to_complete_are_read(
     quoted = data.draw(st.booleans())
     parts = [{"PartNumber": n, "ETag": f'"{etag}"' if quoted else etag, **checksums} for n in sorted(numbers)]
     body = serialised("CompleteMultipartUpload", Bucket="b", Key="k", UploadId="u", MultipartUpload={"Parts": parts})
-    expected = tuple(CompletePart(number, etag, checksum) for number in sorted(numbers))
-    assert xml_requests.complete_multipart_upload(body) == expected
+    expected = [(number, etag, checksum) for number in sorted(numbers)]
+    assert [(each.number, each.etag, each.checksum) for each in READERS[0](body).parts] == expected
 
 
 @given(
@@ -94,14 +91,14 @@ def test_what_to_delete_is_read(targets: list[DeleteTarget], quiet: bool) -> Non
         }
         objects.append({"Key": target.key} | {name: value for name, value in members.items() if value is not None})
     body = serialised("DeleteObjects", Bucket="b", Delete={"Objects": objects, "Quiet": quiet})
-    assert xml_requests.delete(body) == DeleteRequest(tuple(targets), quiet)
+    assert READERS[1](body) == Delete(tuple(targets), quiet)
 
 
 @given(st.dictionaries(NAMES, NAMES | st.just(""), max_size=10))
 def test_tags_are_read(tags: dict[str, str]) -> None:
     tag_set = [{"Key": key, "Value": value} for key, value in tags.items()]
     body = serialised("PutObjectTagging", Bucket="b", Key="k", Tagging={"TagSet": tag_set})
-    assert xml_requests.tagging(body, 10) == tuple(Tag(key, value) for key, value in tags.items())
+    assert READERS[3](body) == tuple(Tag(key, value) for key, value in tags.items())
 
 
 WORDS = st.lists(st.text("abc*-./:", min_size=1, max_size=9), min_size=1, max_size=3).map(tuple)
@@ -134,21 +131,29 @@ def test_cors_rules_are_read(rules: list[CorsRule]) -> None:
         }
         sent.append({name: value for name, value in members.items() if value is not None})
     body = serialised("PutBucketCors", Bucket="b", CORSConfiguration={"CORSRules": sent})
-    assert xml_requests.cors_configuration(body) == tuple(rules)
-    assert xml_requests.cors_configuration(xml.cors_configuration(rules)) == tuple(rules)
+    assert READERS[4](body).rules == tuple(rules)
+    assert READERS[4](xml.write(requests.CORSConfiguration(tuple(rules)))).rules == tuple(rules)
 
 
 @pytest.mark.parametrize("status", ["Enabled", "Suspended"])
 def test_versioning_is_read(status: str) -> None:
     body = serialised("PutBucketVersioning", Bucket="b", VersioningConfiguration={"Status": status})
-    assert xml_requests.versioning_configuration(body) == status
+    assert READERS[2](body).status == status
 
 
 def test_where_to_create_a_bucket_is_read() -> None:
     configuration = {"LocationConstraint": "eu-west-1", "Tags": [{"Key": "a", "Value": "b"}]}
     body = serialised("CreateBucket", Bucket="b", CreateBucketConfiguration=configuration)
-    assert xml_requests.create_bucket_configuration(body) == CreateBucket("eu-west-1", (Tag("a", "b"),))
-    assert xml_requests.create_bucket_configuration(b" \n") == CreateBucket()
+    assert READERS[5](body) == CreateBucketConfiguration("eu-west-1", (Tag("a", "b"),))
+
+
+def test_a_bucket_needs_no_configuration_but_versioning_needs_a_status() -> None:
+    async def story(face: Face) -> None:
+        assert (await face.request("PUT", "/other", body=b" \n")).status == 200
+        refused = await face.request("PUT", "/other", "versioning", b"<VersioningConfiguration/>")
+        assert refused.error == IllegalVersioningConfigurationException.code
+
+    run(story)
 
 
 MINE = Bucket("b", 0, "me", "us-east-1")
@@ -158,7 +163,7 @@ ME, YOU = map(canonical_user_id, ("me", "you"))
 @given(st.lists(st.builds(Grant, st.sampled_from([OWNER, YOU, *GROUPS]), st.sampled_from(PERMISSIONS)), unique=True))
 def test_an_acl_survives_xml_and_storage(grants: list[Grant]) -> None:
     acl = Acl(tuple(grants))
-    assert acls.requested({}, xml.access_control_policy(Owner(ME, "Me"), acl), MINE) == acl
+    assert acls.requested({}, xml.write(acls.policy_of(Owner(ME, "Me"), acl)), MINE) == acl
     assert decode_acl(encode_acl(acl)) == acl
 
 
@@ -230,7 +235,6 @@ def tag(key: str, value: str = "v") -> str:
         (1, "<Delete><Object><Key>a</Key></Object><Quiet>perhaps</Quiet></Delete>", MalformedXML),
         (1, f"<Delete>{'<Object><Key>a</Key></Object>' * 1001}</Delete>", MalformedXML),
         (1, "<Delete><Object><Key>a</Key><LastModifiedTime>9</LastModifiedTime></Object></Delete>", MalformedXML),
-        (2, "<VersioningConfiguration/>", IllegalVersioningConfigurationException),
         (2, "<VersioningConfiguration><Status>On</Status></VersioningConfiguration>", MalformedXML),
         (2, "<VersioningConfiguration><MfaDelete>Enabled</MfaDelete></VersioningConfiguration>", NotImplementedByS3),
         (3, "<Tagging/>", MalformedXML),
@@ -244,10 +248,10 @@ def tag(key: str, value: str = "v") -> str:
         (3, TAG_SET % tag("a", "v;"), InvalidTag),
         (3, TAG_SET % "".join(tag(str(place)) for place in range(11)), BadRequest),
         (4, "<CORSConfiguration/>", MalformedXML),
-        (4, f"<CORSConfiguration>{'<CORSRule/>' * 101}</CORSConfiguration>", MalformedXML),
+        (4, f"<CORSConfiguration>{RULE % '' * 101}</CORSConfiguration>", MalformedXML),
         (
             4,
-            "<CORSConfiguration><CORSRule><MaxAgeSeconds>-1</MaxAgeSeconds></CORSRule></CORSConfiguration>",
+            f"<CORSConfiguration>{RULE % '<MaxAgeSeconds>-1</MaxAgeSeconds>'}</CORSConfiguration>",
             MalformedXML,
         ),
         (5, "<CreateBucketConfiguration><Bucket/></CreateBucketConfiguration>", NotImplementedByS3),
@@ -272,22 +276,22 @@ def test_more_elements_than_make_sense_are_not_built(read: Callable[[bytes], Any
 def test_attributes_that_no_document_of_s3_has_are_refused(count: int) -> None:
     tag = " ".join(["Object", *(f'a{number}=">"' for number in range(count))])
     with pytest.raises(MalformedXML, match=r"attributes|a tag of more than"):
-        xml_requests.delete(f"<Delete><{tag}><Key>k</Key></Object></Delete>".encode())
+        READERS[1](f"<Delete><{tag}><Key>k</Key></Object></Delete>".encode())
 
 
 @pytest.mark.parametrize("read", READERS)
 def test_what_is_too_large_is_refused_before_it_is_built(read: Callable[[bytes], Any]) -> None:
     with pytest.raises(MaxMessageLengthExceeded):
-        read(b"<a>" + b" " * xml_requests.COMPLETE_BYTES_MAX + b"</a>")
+        read(b"<a>" + b" " * requests.BYTES_MAX + b"</a>")
 
 
 def test_a_body_is_unicode_whatever_encoding_it_declares() -> None:
     text = "<Delete><Object><Key>é</Key></Object></Delete>"
     claim = '<?xml version="1.0" encoding="ISO-8859-1"?>'
-    assert xml_requests.delete((claim + text).encode()).objects[0].key == "é"
+    assert READERS[1]((claim + text).encode()).objects[0].key == "é"
     for refused in ((claim + text).encode("latin-1"), text.encode("cp037")):
         with pytest.raises(MalformedXML):
-            xml_requests.delete(refused)
+            READERS[1](refused)
 
 
 def test_namespaces_comments_and_white_space_around_elements_do_not_matter() -> None:
@@ -295,7 +299,7 @@ def test_namespaces_comments_and_white_space_around_elements_do_not_matter() -> 
         b'<a:Delete xmlns:a="http://doc.s3.amazonaws.com/2006-03-01">\n <!-- two --> <a:Object>\n'
         b"  <a:Key> a<!-- b -->c </a:Key><a:VersionId> v </a:VersionId></a:Object>\n</a:Delete>"
     )
-    assert xml_requests.delete(body) == DeleteRequest((DeleteTarget(" ac ", "v"),))
+    assert READERS[1](body) == Delete((DeleteTarget(" ac ", "v"),))
 
 
 VALID = [
@@ -303,9 +307,9 @@ VALID = [
     "<Delete><Quiet>true</Quiet><Object><Key>a</Key><VersionId>v</VersionId></Object></Delete>",
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
     TAG_SET % tag("a"),
-    "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>",
+    f"<CORSConfiguration>{RULE % ''}</CORSConfiguration>",
     "<CreateBucketConfiguration><LocationConstraint>x</LocationConstraint></CreateBucketConfiguration>",
-    xml.access_control_policy(Owner("me"), PUBLIC_READ).decode(),
+    xml.write(acls.policy_of(Owner("me"), PUBLIC_READ)).decode(),
 ]
 PIECES = st.sampled_from(
     ["<", ">", "/", "&", ";", "&#0;", "<Key>", "</Key>", "<!--", "]]>", "<![CDATA[", "\x00", "é", "9"]

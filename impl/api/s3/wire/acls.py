@@ -8,7 +8,8 @@ import msgspec
 
 from impl.access.acl import CANNED, FULL_CONTROL, GROUPS, OWNER, PERMISSIONS, PRIVATE, Acl, Grant, Ownership
 from impl.access.arns import canonical_user_id
-from impl.api.s3.wire import xml_requests
+from impl.api.s3.wire import xml
+from impl.api.s3.wire.requests import AccessControlPolicy, Grantee, Owner, PolicyGrant
 from impl.s3_errors import (
     AccessControlListNotSupported,
     AccessDenied,
@@ -43,7 +44,7 @@ def of_new_bucket(headers: Mapping[str, str], bucket: Bucket) -> Bucket:
 
 def with_ownership(bucket: Bucket, ownership: str) -> Bucket:
     """A bucket with other ownership controls. Raises InvalidBucketAclWithObjectOwnership."""
-    bucket = msgspec.structs.replace(bucket, documents=msgspec.structs.replace(bucket.documents, ownership=ownership))
+    bucket = bucket.with_documents(ownership=ownership)
     if not bucket.has_acls and any(grant.grantee != OWNER for grant in bucket.acl.grants):
         raise InvalidBucketAclWithObjectOwnership()
     return bucket
@@ -69,10 +70,22 @@ def requested(headers: Mapping[str, str], document: bytes, bucket: Bucket, write
         return _allowed(_in_headers(headers, bucket, writer), bucket)
     if not document:
         raise MissingSecurityHeader(MissingHeaderName=_CANNED)
-    owner_id, grants = xml_requests.access_control_policy(document)
-    if owner_id not in (None, canonical_user_id(writer or bucket.owner)):
+    policy = xml.read(document, AccessControlPolicy)
+    grants = [Grant(each.grantee.name, each.permission) for each in policy.grants]
+    if policy.owner is not None and policy.owner.id != canonical_user_id(writer or bucket.owner):
         raise AccessDenied("Access Denied: an ACL cannot change the owner")
     return _allowed(_of_grants(grants, bucket, writer), bucket)
+
+
+def policy_of(owner: Owner, acl: Acl) -> AccessControlPolicy:
+    """An ACL as a document."""
+    known = {group: Grantee("Group", uri=group) for group in GROUPS}
+    known[OWNER] = Grantee("CanonicalUser", owner.id, owner.display_name)
+    grants = (
+        PolicyGrant(known.get(each.grantee) or Grantee("CanonicalUser", each.grantee), each.permission)
+        for each in acl.grants
+    )
+    return AccessControlPolicy(owner=owner, grants=tuple(grants))
 
 
 def _allowed(acl: Acl, bucket: Bucket) -> Acl:

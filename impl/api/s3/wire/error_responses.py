@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from impl import errors as node
-from impl.api.s3.wire.text import xml_text
+from impl.api.s3.wire import xml
 from impl.errors import AmberioError
 from impl.s3_errors import Pairs, S3Error
 
@@ -95,5 +95,4 @@ def error_xml(error: Exception, resource: str, request_id: str, host_id: str = "
         ("RequestId", request_id),
         ("HostId", host_id),
     )
-    inner = "".join(f"<{name}>{xml_text(value)}</{name}>" for name, value in elements)
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n<Error>{inner}</Error>'.encode()
+    return xml.document_of("Error", "".join(xml.element(*each) for each in elements), namespace="")

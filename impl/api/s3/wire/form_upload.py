@@ -13,10 +13,11 @@ import msgspec
 
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.api.http.exchange import Request
-from impl.api.s3.wire import metadata, xml_requests
+from impl.api.s3.wire import metadata, xml
 from impl.api.s3.wire.forms import Form, FormReader
 from impl.api.s3.wire.forms_policy import SIGNED_FIELDS, SizeRange, verify_form
-from impl.api.s3.wire.tags import OBJECT_TAGS_MAX
+from impl.api.s3.wire.requests import Tagging
+from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
 from impl.node.interface import BodySource
 from impl.s3_errors import InvalidArgument
 
@@ -97,7 +98,7 @@ def _headers(request: Request, fields: Mapping[str, str]) -> dict[str, str]:
     if "acl" in fields:
         headers["x-amz-acl"] = metadata.header_text(fields["acl"])
     if "tagging" in fields:
-        tags = xml_requests.tagging(fields["tagging"].encode(), OBJECT_TAGS_MAX)
+        tags = check_tags(xml.read(fields["tagging"].encode(), Tagging).tags, OBJECT_TAGS_MAX)
         headers["x-amz-tagging"] = urlencode([(tag.key, tag.value) for tag in tags])
     return headers
 

@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import Final, cast, get_args
 
-from impl.api.s3.wire.text import iso_time
-from impl.api.s3.wire.xml_structs import epoch_ms, moment_of
+from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of
 from impl.model import Attributes
 from impl.protocol.retention import Hold, Lock, Mode, with_lock
 from impl.s3_errors import InvalidArgument

@@ -12,7 +12,6 @@ from impl.access.acl import PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
-from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
 from impl.archive.labels import TAGS_LOST, encoded_word
 from impl.model import STATE_START, Attributes
@@ -21,6 +20,7 @@ from impl.s3_errors import (
     InvalidStorageClass,
     MetadataTooLarge,
 )
+from impl.services.rules.bucket import Tag
 from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
@@ -60,7 +60,7 @@ def with_acl(attributes: Attributes, acl: Acl) -> Attributes:
     return (*(pair for pair in attributes if pair[0] != _ACL), *of_acl(acl))
 
 
-def tags_of(attributes: Attributes) -> Sequence[Tag]:
+def tags_of(attributes: Attributes) -> tuple[Tag, ...]:
     """An object's tags."""
     return tags_of_header(dict(attributes).get(_TAGGING, ""))
 

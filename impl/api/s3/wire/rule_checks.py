@@ -26,6 +26,7 @@ from impl.services.rules.lifecycle import STORAGE_CLASS, LifecycleConfiguration,
 from impl.services.rules.notification import PATTERNS, NotificationConfiguration, Subscription
 from impl.services.rules.object_lock import ObjectLockConfiguration
 from impl.services.rules.replication import ON, ReplicationConfiguration, ReplicationRule
+from impl.services.rules.website import WebsiteConfiguration
 
 RETENTION_DAYS_MAX: Final = 36_500
 LIFECYCLE_DAYS_MAX: Final = 1_000_000
@@ -96,6 +97,13 @@ def replication(document: ReplicationConfiguration) -> ReplicationConfiguration:
     if len(set(priorities)) < len(priorities):
         raise InvalidRequest("Found duplicate priority; give each rule its own.")
     return replace(document, rule=rules)
+
+
+def website(document: WebsiteConfiguration) -> WebsiteConfiguration:
+    """Raises InvalidArgument."""
+    if (reason := document.why_invalid()) is not None:
+        raise InvalidArgument(reason)
+    return document
 
 
 def _named(rules: tuple[Named, ...]) -> tuple[Named, ...]:

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from impl.api.s3.wire.shapes import Tag
 from impl.s3_errors import BadRequest, InvalidArgument, InvalidTag
+from impl.services.rules.bucket import Tag
 
 OBJECT_TAGS_MAX: Final = 10
 BUCKET_TAGS_MAX: Final = 50

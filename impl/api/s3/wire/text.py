@@ -1,17 +1,19 @@
-"""Formats text and times for S3's XML."""
+"""Text and times in S3's documents and headers."""
 
 import re
 from collections.abc import Iterable
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from itertools import repeat
 from typing import Final
+from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 PLAIN: Final = re.compile(r"[A-Za-z0-9_.~/-]*")
 """Text that needs no escaping in XML or in a URL, as most keys."""
 
 _QUOTES: Final = {'"': "&quot;"}
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _DAY_MS: Final = 86_400_000
 # A list has a time for each key, and looking its pieces up takes a fifth as long as formatting them.
 _MINUTES: Final = [f"T{hour:02}:{minute:02}" for hour in range(24) for minute in range(60)]
@@ -32,6 +34,26 @@ def xml_text(text: str) -> str:
     if escaped.isprintable():
         return escaped
     return "".join(char if char.isprintable() or char in "\t\n" else f"&#x{ord(char):x};" for char in escaped)
+
+
+def url_encoded(name: str) -> str:
+    """A key for `encoding-type=url`. A space becomes `%20`, which form decoders and path decoders both understand."""
+    return name if PLAIN.fullmatch(name) else quote(name, safe="/")
+
+
+def moment_of(text: str) -> datetime | None:
+    """An ISO 8601 time since 1970 in UTC, which is also the default zone; None if the text is not one."""
+    try:
+        moment = datetime.fromisoformat(text)
+        moment = moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
+        return None
+    return moment if moment >= _EPOCH else None
+
+
+def epoch_ms(moment: datetime) -> int:
+    """Milliseconds since the epoch, without the rounding errors of `timestamp`."""
+    return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
 def iso_time(at_ms: int) -> str:

@@ -12,7 +12,7 @@ import msgspec
 
 from impl.api.s3.wire import checksums, metadata
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declared
-from impl.api.s3.wire.shapes import CompletePart
+from impl.api.s3.wire.requests import CompletePart
 from impl.model import STATE_START, Attributes, Head
 from impl.s3_errors import BadDigest, InvalidPart, InvalidRequest
 from impl.summary import CHECKSUM_TYPE

@@ -29,11 +29,10 @@ _SLOTS: Final = (7, 24)
 _PIECE: Final = (PIECE_BYTES,)
 SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.model": {"PART_BYTES": (2 * PIECE_BYTES,)},
-    "impl.api.s3.bucket.listing": {"SEEK_ITEMS": _PAGE},
-    "impl.api.s3.bucket.lists": {"VERSION_PATHS_MAX": _PAGE},
+    "impl.api.s3.listing": {"SEEK_ITEMS": _PAGE},
+    "impl.api.s3.object.lists": {"VERSION_PATHS_MAX": _PAGE, "_PAGE": _PAGE},
     "impl.services.jobs.dispatcher": {"AT_ONCE": _AT_ONCE, "CHANGES_MAX": _PAGE},
     "impl.services.jobs.lifecycle": {"AT_ONCE": _AT_ONCE, "PAGE": _PAGE},
-    "impl.api.s3.object.multipart": {"_PAGE": _PAGE},
     "impl.services.objects.uploads": {"_PAGE": _PAGE, "DELETE_CONCURRENCY": _AT_ONCE},
     "impl.services.registers": {"PAGE": _PAGE},
     "impl.cluster.channel": {"PENDING_MAX": (32,)},

@@ -1,17 +1,19 @@
-"""CORS: finds the bucket rule that allows a request from another origin, and builds the response headers. Pure.
+"""CORS: applies a bucket's rules to preflight requests, and adds CORS headers to every other response.
 
-The first matching rule applies (Fetch standard, CORS protocol; S3's CORSConfiguration). Header names are returned in
-lower case.
+The first matching rule applies (Fetch standard, CORS protocol; S3's CORSConfiguration). No credentials are needed:
+whether a page may read a response is independent of whether its request was authorised, and pages must be able to
+read refusals too.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.http.render import HEADER_NAME
-from impl.api.s3.wire.shapes import CorsRule
-from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
-
-Headers = tuple[tuple[str, str], ...]
+from impl.errors import AmberioError
+from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, NoSuchBucket
+from impl.services.buckets.service import Buckets
+from impl.services.rules.bucket import CorsRule
 
 METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 ID_CHARS_MAX: Final = 255
@@ -50,7 +52,7 @@ def check_rules(rules: Sequence[CorsRule]) -> None:
             raise InvalidRequest(f"The ID of a CORSRule has {len(rule.id)} characters; use up to {ID_CHARS_MAX}.")
 
 
-def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> Headers:
+def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> HeaderPairs:
     """The headers to add to an answer. None without an Origin or rules; only Vary if no rule matches."""
     if not origin or not rules:
         return ()
@@ -60,7 +62,7 @@ def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> Header
     return (_VARY,)
 
 
-def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None, headers: str | None) -> Headers:
+def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None, headers: str | None) -> HeaderPairs:
     """The answer headers for OPTIONS. `method` and `headers` describe the request to come (Access-Control-Request-*).
 
     Raises BadRequest for an invalid preflight, CorsForbidden if no rule allows it.
@@ -89,7 +91,7 @@ def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None,
     )
 
 
-def _answer(rule: CorsRule, allowed: str, origin: str) -> Headers:
+def _answer(rule: CorsRule, allowed: str, origin: str) -> HeaderPairs:
     is_any = allowed == "*"
     headers = [
         ("access-control-allow-origin", "*" if is_any else origin),
@@ -118,3 +120,38 @@ def _matches(pattern: str, text: str) -> bool:
     if not star:
         return pattern == text
     return len(text) >= len(before) + len(after) and text.startswith(before) and text.endswith(after)
+
+
+class CrossOrigin:
+    """The CORS protocol for all buckets. `bucket_of` finds the bucket that a request names, if any."""
+
+    def __init__(self, buckets: Buckets, bucket_of: Callable[[Request], str | None]) -> None:
+        self._buckets = buckets
+        self._bucket_of = bucket_of
+
+    async def preflight(self, request: Request) -> Response:
+        """The answer to OPTIONS. Raises BadRequest, CorsForbidden."""
+        if (name := self._bucket_of(request)) is None:
+            raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
+        try:
+            bucket = await self._buckets.require(name)
+        except NoSuchBucket:
+            raise CorsForbidden("CORSResponse: Bucket not found", Method=request.method) from None
+        names = (b"origin", b"access-control-request-method", b"access-control-request-headers")
+        return Response(200, _titled(preflight(bucket.documents.cors, *map(request.header, names))))
+
+    async def headers(self, request: Request) -> HeaderPairs:
+        """The CORS headers for the answer to any other request."""
+        origin = request.header(b"origin")
+        if origin is None or request.method == "OPTIONS" or request.refusal is not None:
+            return ()
+        try:
+            bucket = self._bucket_of(request)
+            rules = (await self._buckets.require(bucket)).documents.cors if bucket is not None else ()
+        except AmberioError:
+            return ()  # without rules no page may read the answer; the answer itself reports the error
+        return _titled(actual(rules, origin, request.method))
+
+
+def _titled(headers: HeaderPairs) -> HeaderPairs:
+    return tuple((name.title(), value) for name, value in headers)

@@ -33,16 +33,14 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
-class Page(Protocol[T_co]):
+class Page(msgspec.Struct, Generic[T_co], frozen=True):
     """Items in order. There may be more after `next_after`; None means that there are none.
 
     A page may be shorter than requested, or empty, even if there are more.
     """
 
-    @property
-    def items(self) -> Sequence[tuple[str, T_co]]: ...
-    @property
-    def next_after(self) -> str | None: ...
+    items: Sequence[tuple[str, T_co]]
+    next_after: str | None
 
 
 class Source(Protocol[T_co]):

@@ -1,0 +1,220 @@
+"""The listings of a bucket's objects, versions and uploads: the node's linearizable lists, in S3's pages."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.api.http.exchange import Response
+from impl.api.s3 import listing
+from impl.api.s3.call import Call, owner_of, xml_response
+from impl.api.s3.listing import Page
+from impl.api.s3.object.multipart import initiator_and_owner
+from impl.api.s3.wire import metadata
+from impl.api.s3.wire.requests import Owner
+from impl.api.s3.wire.responses import (
+    CommonPrefix,
+    DeleteMarkerEntry,
+    EncodingType,
+    ListBucketResult,
+    ListMultipartUploadsResult,
+    ListVersionsResult,
+    UploadEntry,
+    VersionEntry,
+    contents_of,
+)
+from impl.model import Head, Version
+from impl.request_scope import reserve
+from impl.s3_errors import InvalidArgument
+from impl.services.objects.uploads import start_of
+from impl.services.objects.versions import metadata_bytes, spelled
+from impl.services.rules.bucket import object_path
+from impl.summary import Summary
+
+VERSION_PATHS_MAX: Final = 100
+"""How many keys are read at a time for their versions, as a head with many versions is large."""
+_PAGE: Final = 1000
+_LISTED_BYTES: Final = 1024
+"""The memory of a listed upload, beside its attributes."""
+_ABOVE: Final = "\U0010ffff"
+
+Versions = Sequence[tuple[str, tuple[Version, bool]]]
+"""By id, newest first; each with whether it is the current one."""
+Uploads = Sequence[tuple[str, Head]]
+
+
+async def objects_v1(call: Call) -> Response:
+    """ListObjects. As in S3, NextMarker is present only with a delimiter; otherwise clients use the last key."""
+    marker = call.arguments.get("marker", "")
+    result, keys = await _objects(call, marker, owner_of(call.found.owner))
+    return xml_response(replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None))
+
+
+async def objects_v2(call: Call) -> Response:
+    """ListObjectsV2."""
+    if call.arguments["list-type"] != "2":
+        raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
+    token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
+    marker = start_after if token is None else listing.decode_token(token)
+    owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
+    result, keys = await _objects(call, marker, owner)
+    result = replace(
+        result,
+        start_after=start_after or None,
+        continuation_token=token,
+        next_continuation_token=None if keys.next_marker is None else listing.encode_token(keys.next_marker),
+        key_count=len(keys.items) + len(keys.common_prefixes),
+    )
+    return xml_response(result)
+
+
+async def versions(call: Call) -> Response:
+    """ListObjectVersions: all versions and delete markers of each key, newest first."""
+    prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
+    key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("version-id-marker", "")
+    page = await listing.list_versions(
+        _versions(call),
+        prefix=prefix,
+        delimiter=delimiter,
+        key_marker=key_marker,
+        version_id_marker=id_marker,
+        max_keys=most,
+    )
+    owner = owner_of(call.found.owner)
+    result = ListVersionsResult(
+        name=call.bucket,
+        prefix=prefix,
+        key_marker=key_marker,
+        version_id_marker=id_marker,
+        next_key_marker=page.next_key_marker,
+        next_version_id_marker=page.next_id_marker,
+        max_keys=most,
+        delimiter=delimiter or None,
+        encoding_type=encoding_type,
+        is_truncated=page.next_key_marker is not None,
+        versions=[_version_entry(key, *listed, owner) for key, _, listed in page.items],
+        common_prefixes=list(map(CommonPrefix, page.common_prefixes)),
+    )
+    return xml_response(result)
+
+
+async def uploads(call: Call) -> Response:
+    """ListMultipartUploads."""
+    prefix, delimiter, most, encoding_type = _page_arguments(call, "max-uploads")
+    key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("upload-id-marker", "")
+    page = await listing.list_uploads(
+        _uploads(call),
+        prefix=prefix,
+        delimiter=delimiter,
+        key_marker=key_marker,
+        upload_id_marker=id_marker,
+        max_uploads=most,
+    )
+    result = ListMultipartUploadsResult(
+        bucket=call.bucket,
+        key_marker=key_marker,
+        upload_id_marker=id_marker,
+        next_key_marker=page.next_key_marker,
+        next_upload_id_marker=page.next_id_marker,
+        prefix=prefix,
+        max_uploads=most,
+        delimiter=delimiter or None,
+        encoding_type=encoding_type,
+        is_truncated=page.next_key_marker is not None,
+        upload=[_upload_entry(call, *each) for each in page.items],
+        common_prefixes=list(map(CommonPrefix, page.common_prefixes)),
+    )
+    return xml_response(result)
+
+
+def _page_arguments(call: Call, size_name: str) -> tuple[str, str, int, EncodingType]:
+    """The prefix, the delimiter, the page size and the encoding of keys. Raises InvalidArgument."""
+    arguments = call.arguments
+    is_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
+    most = listing.max_entries(size_name, arguments.get(size_name))
+    return arguments.get("prefix", ""), arguments.get("delimiter", ""), most, "url" if is_encoded else None
+
+
+async def _objects(
+    call: Call, marker: str | None, owner: Owner | None
+) -> tuple[ListBucketResult, listing.Keys[Summary]]:
+    """What both versions of ListObjects return, and the page that it shows."""
+    prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
+    keys = await listing.list_keys(_summaries(call), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=most)
+    result = ListBucketResult(
+        name=call.bucket,
+        prefix=prefix,
+        max_keys=most,
+        delimiter=delimiter or None,
+        encoding_type=encoding_type,
+        is_truncated=keys.next_marker is not None,
+        contents=contents_of(keys.items, owner, encoding_type),
+        common_prefixes=list(map(CommonPrefix, keys.common_prefixes)),
+    )
+    return result, keys
+
+
+def _summaries(call: Call) -> listing.Source[Summary]:
+    start = object_path(call.bucket, "")
+    skipped = len(start)
+
+    async def source(prefix: str, after: str | None, limit: int) -> Page[Summary]:
+        page = await call.node.list_objects(start + prefix, limit, None if after is None else start + after)
+        items = [(summary.path[skipped:], summary) for summary in page.items]
+        return Page(items, None if page.next_after is None else page.next_after[skipped:])
+
+    return source
+
+
+def _versions(call: Call) -> listing.Source[Versions]:
+    start = object_path(call.bucket, "")
+
+    async def source(prefix: str, after: str | None, limit: int) -> Page[Versions]:
+        above = None if after is None else start + after
+        paths = min(limit, VERSION_PATHS_MAX)
+        page = await call.node.list(start + prefix, paths, above, False, with_older=True)
+        items = [(path[len(start) :], _newest_first(head)) for path, head in page.items]
+        return Page(items, None if page.next_after is None else page.next_after[len(start) :])
+
+    return source
+
+
+def _uploads(call: Call) -> listing.Source[Uploads]:
+    start = start_of(call.found)
+
+    async def source(prefix: str, after: str | None, limit: int) -> Page[Uploads]:
+        above = None if after is None else f"{start}{after.encode().hex()}/{_ABOVE}"
+        page = await call.node.list(start + prefix.encode().hex(), limit, above, False)
+        items, more = list(page.items), page.next_after
+        while more is not None and items:  # all remaining uploads of the last key
+            of_key = items[-1][0].rpartition("/")[0] + "/"
+            await reserve("uploads", sum(_LISTED_BYTES + metadata_bytes(head.attributes) for _, head in items))
+            rest = await call.node.list(of_key, _PAGE, items[-1][0], False)
+            items += rest.items
+            if rest.next_after is None:
+                break
+        grouped: dict[str, list[tuple[str, Head]]] = {}
+        for path, head in items:
+            encoded, _, upload_id = path[len(start) :].partition("/")
+            grouped.setdefault(bytes.fromhex(encoded).decode(), []).append((upload_id, head))
+        return Page(list(grouped.items()), next(reversed(grouped), None) if more is not None else None)
+
+    return source
+
+
+def _newest_first(head: Head) -> Versions:
+    kept = head.versions[::-1]
+    return [(spelled(version.id), (version, version is kept[0])) for version in kept]
+
+
+def _version_entry(key: str, version: Version, is_latest: bool, owner: Owner) -> VersionEntry | DeleteMarkerEntry:
+    named = key, spelled(version.id), is_latest, version.updated_at_ms
+    if version.marker:
+        return DeleteMarkerEntry(*named, owner)
+    storage_class, algorithm, checksum_type = metadata.as_listed(version.attributes)
+    return VersionEntry(*named, version.etag or "", algorithm, checksum_type, version.size_bytes, storage_class, owner)
+
+
+def _upload_entry(call: Call, key: str, upload_id: str, upload: Head) -> UploadEntry:
+    storage_class = metadata.storage_class(upload.attributes)
+    return UploadEntry(key, upload_id, *initiator_and_owner(call, upload), storage_class, upload.updated_at_ms)
