@@ -10,9 +10,9 @@ _BEGIN: Final = """\
 
 <!-- written by `make reference` -->
 
-Each node serves these under `/_admin/v1`, in JSON; `amberio openapi` prints all their inputs and results. Sign requests
-as for S3, or send a bearer token. [Errors](errors.md#native-api) are those of the native API. Any node passes an
-operation on to the `{node}` that it names. See also [administration](../operate/admin.md).
+Each node serves these under `/_admin/v1`, in JSON; `amberio cluster openapi` prints all their inputs and results.
+Sign requests as for S3, or send a bearer token. [Errors](errors.md#native-api) are those of the native API. Any node
+forwards an operation to the `{node}` that it names. See also [administration](../operate/admin.md).
 
 | operation | policy action | what it does |
 |---|---|---|

@@ -7,12 +7,12 @@ from typing import Final
 
 import checker.cli.exit_codes
 import tracegen.cli.exit_codes
-from impl import cli, errors, s3_errors
+from impl import errors, s3_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
+from impl.cli.program import EXIT_CODES, PROGRAM
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
-from impl.server.program import PROGRAM
 from impl.services.catalog import errors as iceberg_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
@@ -95,8 +95,8 @@ def _of_iceberg() -> Iterator[Sequence[str]]:
 
 def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
-        PROGRAM: command_line.EXIT_CODES,
-        "amberio": {"": cli.EXIT_CODES},
+        PROGRAM: dict.fromkeys(("start", "join", "quickstart"), command_line.EXIT_CODES),
+        "amberio": {"": EXIT_CODES},
         "checker": checker.cli.exit_codes.EXIT_CODES,
         "tracegen": tracegen.cli.exit_codes.EXIT_CODES,
     }

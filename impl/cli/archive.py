@@ -8,19 +8,21 @@ import typer
 
 from impl.api.native import api, archive
 from impl.cli.declaring import command, group
+from impl.cli.http import CommandError, Unavailable
 from impl.cli.nodes import reports
-from impl.cli.output import size, table, warn
-from impl.cli.session import CommandError, Session, Unavailable
+from impl.cli.output import size, table
+from impl.cli.program import warn
+from impl.cli.session import Session
 from impl.host.progress import progress
 
 ObjectPath = Annotated[str, typer.Argument(help="BUCKET/KEY; if it ends with a slash, all objects below.")]
 
-app = group("Show the archive's lag; ship objects there, and restore them.")
+app = group("Ship objects to the archive, and restore them.")
 
 
 @command(app, "archive lag")
 def lag(session: Session) -> None:
-    """Show what waits for the archive on each node. Ends with 1 if the archive does not answer.
+    """Show what waits for the archive on each node. Exits with 1 if the archive does not answer.
 
     These are the nodes' queues. `amberio durability` verifies what the archive holds.
     """
@@ -38,13 +40,13 @@ def lag(session: Session) -> None:
 
 @command(app, "archive ship photos/2026/")
 def ship(session: Session, path: ObjectPath) -> None:
-    """Ship objects to the archive now, whatever its mode, and read them back. Ends with 1 unless all succeed."""
+    """Ship objects to the archive now, whatever its mode, and read them back. Exits with 1 unless all succeed."""
     _for_each(session, path, archive.BLOBS, "shipped")
 
 
 @command(app, "archive restore photos/cat.jpg")
 def restore(session: Session, path: ObjectPath) -> None:
-    """Bring objects back from the archive to the disks, verified. Ends with 1 unless all succeed."""
+    """Bring objects back from the archive to the disks, verified. Exits with 1 unless all succeed."""
     _for_each(session, path, archive.RESTORE, "restored")
 
 

@@ -7,10 +7,10 @@ from typing import Annotated, Any
 import typer
 
 from impl.api.admin.endpoints import PREFIX
-from impl.cli.declaring import command, group
-from impl.cli.output import moment, print_json, table, warn
+from impl.cli.declaring import command, group, parse_duration
+from impl.cli.output import moment, print_json, table
+from impl.cli.program import warn
 from impl.cli.session import Session
-from impl.cli.values import parse_duration
 from impl.services.admin.audit_log import PAGE_MAX
 
 Kind = Annotated[str | None, typer.Option(metavar="change|denial|object", help="Only events of this kind.")]
@@ -20,7 +20,7 @@ Since = Annotated[int | None, typer.Option(parser=parse_duration, metavar="AGE",
 app = group("Read who changed what, and who was denied.")
 
 
-@command(app, "audit list", "audit list --kind denial --search alice --since 2h", name="list")
+@command(app, "audit list", "audit list --kind denial --search alice --since 2h")
 def list_events(
     session: Session,
     kind: Kind = None,
@@ -28,7 +28,7 @@ def list_events(
     since: Since = None,
     limit: Annotated[int, typer.Option(min=1, max=PAGE_MAX, metavar="N", help="How many.")] = 50,
 ) -> None:
-    """Show the newest events of all nodes. Ends with 1 if those of a node are missing."""
+    """Show the newest events of all nodes. Exits with 1 if those of a node are missing."""
     page = session.admin("GET", "/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=limit)
     titles = ("time", "status", "operation", "on", "account", "by", "key", "from", "details")
     session.show(page["events"], table(titles, [_row(event) for event in page["events"]]))
@@ -37,7 +37,7 @@ def list_events(
 
 @command(app, "audit export --since 1d")
 def export(session: Session, kind: Kind = None, search: Search = None, since: Since = None) -> None:
-    """Print all events as lines of JSON, newest first. Ends with 1 if those of a node are missing."""
+    """Print all events as lines of JSON, newest first. Exits with 1 if those of a node are missing."""
     missing: dict[str, str] = {}
     for page in session.pages(f"{PREFIX}/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=PAGE_MAX):
         missing |= page["missing"]

@@ -10,8 +10,10 @@ import typer
 
 from impl.api.admin.configuration import Backup
 from impl.cli.declaring import AsJson, command, group
-from impl.cli.output import print_for_people, print_json, size, table, warn
-from impl.cli.session import CommandError, Session
+from impl.cli.http import CommandError
+from impl.cli.output import print_for_people, print_json, size, table
+from impl.cli.program import Config, LocalNode, warn
+from impl.cli.session import Session
 from impl.config.cluster import NodeSettings
 from impl.config.file import load
 from impl.host.progress import progress
@@ -19,19 +21,17 @@ from impl.services.admin import node_backup
 from impl.storage.layout import NEEDS_ARCHIVE
 
 File = Annotated[Path, typer.Argument(help="The backup.")]
-Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The node's configuration.")]
-NodeId = Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")]
 Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
 
 backup_app = group("Back up a node, or the cluster's configuration.")
-restore_app = group("Restore a node, the cluster's configuration, or a logged bucket.")
+restore_app = group("Restore a node, the configuration, or a logged bucket.")
 
 
 @command(backup_app, "backup node n1.zip --conf config.yaml --node n1", name="node")
 def back_up_node(
     file: File,
     config: Config,
-    node: NodeId = None,
+    node: LocalNode = None,
     all_stopped: Annotated[bool, typer.Option("--all-stopped", help="No node runs until all are copied.")] = False,
     as_json: AsJson = False,
 ) -> None:
@@ -51,7 +51,7 @@ def back_up_node(
 
 
 @command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")
-def restore_node(file: File, config: Config, node: NodeId = None, as_json: AsJson = False) -> None:
+def restore_node(file: File, config: Config, node: LocalNode = None, as_json: AsJson = False) -> None:
     """Fill the empty disks of a stopped node from a backup. Run it as the node's user.
 
     Once started, the node catches up from the others. If ALL nodes are restored, run start --restored for each first.
@@ -63,7 +63,7 @@ def restore_node(file: File, config: Config, node: NodeId = None, as_json: AsJso
 def back_up_configuration(session: Session, file: File) -> None:
     """Save all buckets' settings, identities, policies and limits, but no objects. Needs a root key.
 
-    Secrets stay encrypted with the cluster's master key, which is not in the backup. Ends with 1 if it lacks
+    Secrets stay encrypted with the cluster's master key, which is not in the backup. Exits with 1 if it lacks
     buckets that the nodes' configuration hides.
     """
     with node_backup.new_file(file) as opened, progress("reading the configuration"):
@@ -87,11 +87,11 @@ def restore_configuration(
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
 ) -> None:
-    """Create what the backup has and the cluster lacks. Needs a root key. Ends with 1 if something still differs."""
+    """Create what the backup has and the cluster lacks. Needs a root key. Exits with 1 if something still differs."""
     try:
         backup = msgspec.json.decode(file.read_bytes(), type=Backup)
     except msgspec.DecodeError as error:
-        raise CommandError(f"{file} is no backup of a configuration: {error}") from None
+        raise CommandError(f"{file} is not a backup of a configuration: {error}") from None
     with progress("restoring the configuration"):
         results = session.admin(
             "POST",
@@ -122,7 +122,7 @@ def restore_bucket(
 ) -> None:
     """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
 
-    It can be repeated, and undone by another restore. Ends with 1 if an object lock is in the way, or no key has the
+    It can be repeated, and undone by another restore. Exits with 1 if an object lock is in the way, or no key has the
     prefix.
     """
     before = session.admin("GET", "/log")["last"]

@@ -6,18 +6,17 @@ from typing import Annotated
 import typer
 
 from impl.api.admin.endpoints import PREFIX
-from impl.cli.declaring import command, group
+from impl.cli.declaring import command, group, parse_size
 from impl.cli.output import moment, size, table
 from impl.cli.session import Session
-from impl.cli.values import parse_size
 from impl.host.progress import progress
 
 Name = Annotated[str, typer.Argument(help="The bucket's name.")]
 
-app = group("List buckets, measure their usage, and set quotas.")
+app = group("Buckets, their usage and their quotas.")
 
 
-@command(app, "buckets list", name="list")
+@command(app, "buckets list")
 def list_buckets(session: Session) -> None:
     """Show the buckets of all accounts."""
     found = [bucket for page in session.pages(f"{PREFIX}/buckets") for bucket in page["items"]]
@@ -76,3 +75,26 @@ def _quota(quota: Mapping[str, int | None]) -> str:
     limits = [size(most)] if (most := quota["bytes_max"]) is not None else []
     limits += [f"{most:,} objects"] if (most := quota["objects_max"]) is not None else []
     return ", ".join(limits) or "none"
+
+
+@command(app, "buckets lifecycle photos", "buckets lifecycle photos --in-days 30 --disabled")
+def lifecycle(
+    session: Session,
+    bucket: str,
+    in_days: Annotated[int, typer.Option(min=0, help="Show what is due this many days from now.")] = 0,
+    disabled: Annotated[bool, typer.Option("--disabled", help="Count rules that are disabled, too.")] = False,
+    limit: Annotated[int, typer.Option(min=1, help="Stop after this many steps.")] = 1000,
+) -> None:
+    """Show what lifecycle rules would delete or move, and why. Nothing is changed."""
+    steps, after = [], None
+    with progress(f"reading {bucket}"):
+        while True:
+            page = session.admin("GET", f"/buckets/{bucket}/lifecycle", in_days=in_days, disabled=disabled, after=after)
+            steps += page["steps"]
+            if (after := page["next_after"]) is None or len(steps) > limit:
+                break
+    shown, has_more = steps[:limit], len(steps) > limit
+    fields = ("key", "version", "action", "rule", "why")
+    rows = [(*(step[name] for name in fields), moment(step["due_ms"]), step["held_by"] or None) for step in shown]
+    summary = f"{len(shown)} due" + ("; there are more, raise --limit to see them" if has_more else "")
+    session.show({"steps": shown, "has_more": has_more}, table((*fields, "due", "held by"), rows), summary)

@@ -1,25 +1,30 @@
-"""`amberio cluster` and `amberio heal`: what concerns all nodes."""
+"""`amberio cluster`: operations on all nodes."""
 
 import time
+from pathlib import Path
 from typing import Annotated
+from zipfile import ZIP_DEFLATED, ZipFile
 
+import msgspec
 import typer
 from rich.text import Text
 
 from impl.cli.declaring import command, group
 from impl.cli.durability import count_copies, exit_code, notes
+from impl.cli.http import CommandError, Unavailable
 from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
-from impl.cli.output import print_for_people, state, table
-from impl.cli.session import CommandError, Session
+from impl.cli.output import print_for_people, print_json, state, table
+from impl.cli.program import warn
+from impl.cli.session import Session
 from impl.host.progress import progress
+from impl.services.admin.node_backup import new_file
 
-app = group("Show the cluster's health; reload or restart all nodes.")
-heal_app = group()
+app = group("Check, heal, reload or restart the cluster.")
 
 
 @command(app, "cluster status", "cluster status --json | jq .health")
 def status(session: Session) -> None:
-    """Show the health of the cluster and its nodes. Ends with 1 unless it is healthy."""
+    """Show the health of the cluster and its nodes. Exits with 1 unless it is healthy."""
     found = cluster_status(session)
     slots = found.slots
     session.show(
@@ -34,7 +39,7 @@ def status(session: Session) -> None:
 
 @command(app, "cluster reload")
 def reload(session: Session) -> None:
-    """Have all nodes read their configuration, keys and certificates again."""
+    """Reload configuration, keys and certificates on all nodes."""
     nodes, is_whole = reports(session)
     responses = {node: session.admin("POST", f"/nodes/{node}/reload") for node in nodes}
     rows = [
@@ -72,13 +77,13 @@ def restart(
     session.show({"restarted": nodes})
 
 
-@command(heal_app, "heal")
+@command(app, "cluster heal")
 def heal(
     session: Session,
     wait: Wait = 3600.0,
     verify: Annotated[bool, typer.Option(help="Then read every copy, and replace those that are damaged.")] = True,
 ) -> None:
-    """Have each node fetch now what other replicas have and it lacks. Ends with 1 unless all copies are there."""
+    """Run anti-entropy on all nodes now. Exits with 1 unless all copies are there."""
     nodes, is_whole = reports(session)
     for node in nodes:
         session.admin("POST", f"/nodes/{node}/heal")
@@ -99,3 +104,37 @@ def heal(
             )
         print_for_people(*notes(found.kinds))
     raise typer.Exit(1 if exit_code(found.kinds) else 0)
+
+
+@command(app, "cluster support-bundle support.zip", name="support-bundle")
+def support_bundle(session: Session, file: Annotated[Path, typer.Argument(help="The ZIP file to write.")]) -> None:
+    """Collect the status, versions, configuration, metrics and logs of all nodes.
+
+    The bundle has no secrets and no contents of objects. It has addresses, and logs may name buckets and objects.
+    """
+    status, missing = cluster_status(session), []
+    with new_file(file) as opened, ZipFile(opened, "w", ZIP_DEFLATED) as bundle, progress("asking the nodes"):
+        bundle.writestr("cluster.json", _indented(status))
+        for node in (each.node for each in status.nodes):
+            try:
+                found = session.admin("GET", f"/nodes/{node}/diagnostics")
+            except Unavailable as error:
+                warn(f"{node} is left out: {error}")
+                missing.append(node)
+                continue
+            bundle.writestr(f"{node}/versions.json", _indented(found["versions"]))
+            bundle.writestr(f"{node}/configuration.json", _indented(found["configuration"]))
+            bundle.writestr(f"{node}/metrics.txt", found["metrics"])
+            bundle.writestr(f"{node}/log.txt", "\n".join(found["log"]))
+    session.show({"file": str(file), "missing": missing}, f"wrote {file}")
+    raise typer.Exit(1 if missing else 0)
+
+
+def _indented(value: object) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(value))
+
+
+@command(app, "cluster openapi > openapi.json")
+def openapi(session: Session) -> None:
+    """Print the OpenAPI document of the admin API."""
+    print_json(session.admin("GET", "/openapi.json"))

@@ -9,41 +9,51 @@ A command ends with exit code 1 by `raise typer.Exit(1)`, and with 2 by raising 
 """
 
 import inspect
+import re
 from collections.abc import Callable
 from typing import Annotated, Final, TypeVar
 
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
-from impl.cli import EXIT_CODES
-from impl.cli.session import CommandError, Session
+from impl.cli.http import CommandError
+from impl.cli.program import epilog, unwrapped
+from impl.cli.session import Session
 from impl.host.progress import progress
 
 Function = TypeVar("Function", bound=Callable[..., None])
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON, for programs.")]
+_SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _VARIABLES: Final = ["AMBERIO_ENDPOINT", "AWS_ENDPOINT_URL"]
 
 
 def group(about: str | None = None) -> typer.Typer:
     """A group of commands. Without `about`, it must get one command, which takes its place."""
-    app = typer.Typer(help=about, add_completion=False, rich_markup_mode=None, no_args_is_help=about is not None)
+    app = typer.Typer(help=about, add_completion=False, no_args_is_help=about is not None)
     if about is not None:
         app.callback()(lambda: None)  # or Typer would dissolve a group of one
     return app
 
 
+def subgroup(parent: typer.Typer, name: str, about: str) -> typer.Typer:
+    """A group of commands within another."""
+    app = group(about)
+    parent.add_typer(app, name=name)
+    return app
+
+
 def command(app: typer.Typer, *examples: str, name: str | None = None) -> Callable[[Function], Function]:
-    """Add a function to a group. If it has a parameter `session`, the command gets the options to connect with."""
-    shown = "".join(f"  amberio {example}\n" for example in examples)
-    codes = "; ".join(f"{code} {meaning}" for code, meaning in enumerate(EXIT_CODES))
+    """Add a function to a group. The first word of its name is the command, and its first sentence the summary.
+
+    If it has a parameter `session`, the command gets the options to connect with.
+    """
 
     def declare(function: Function) -> Function:
         is_client = "session" in inspect.signature(function).parameters
-        add = app.command(
-            name or function.__name__.replace("_", "-"),
-            help=inspect.getdoc(function),
-            epilog=f"\b\nExamples:\n{shown}\nExit codes: {codes}.",
-        )
+        about = unwrapped(function)
+        summary = re.split(r"(?<=[.?])\s", about)[0]
+        verb = name or function.__name__.partition("_")[0]
+        add = app.command(verb, help=about, short_help=summary, epilog=epilog(examples))
         add(_with_session(function) if is_client else function)
         return function
 
@@ -71,3 +81,17 @@ def _with_session(function: Callable[..., None]) -> Callable[..., None]:
     vars(run)["__signature__"] = inspect.Signature(parameters)
     run.__annotations__ = {each.name: each.annotation for each in parameters}
     return run
+
+
+def parse_size(text: str) -> int:
+    """Bytes, from `500`, `10G` or `1.5TiB`. All units are powers of 1024."""
+    if not (found := re.fullmatch(r"([0-9]+(?:\.[0-9]+)?) ?(?:([KMGTP])I?)?B?", text.upper())):
+        raise typer.BadParameter(f"{text!r} is not a size; use bytes, or a unit as in 500M or 1.5T")
+    return int(float(found[1]) * 1024 ** "BKMGTP".index(found[2] or "B"))
+
+
+def parse_duration(text: str) -> int:
+    """Seconds, from `90s`, `15m`, `2h` or `7d`."""
+    if not (found := re.fullmatch(r"([0-9]+)([smhd])", text)):
+        raise typer.BadParameter(f"{text!r} is not a duration; use a unit as in 90s, 15m, 2h or 7d")
+    return int(found[1]) * _SECONDS[found[2]]

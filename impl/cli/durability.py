@@ -8,10 +8,11 @@ import typer
 
 from impl.api.admin.durability import ObjectDurability
 from impl.cli.declaring import command, group
+from impl.cli.http import CommandError
 from impl.cli.members import membership
 from impl.cli.nodes import Wait, wait_until
 from impl.cli.output import table
-from impl.cli.session import CommandError, Session
+from impl.cli.session import Session
 from impl.node.membership.kinds import KINDS, Tallies
 from impl.node.membership.ledger import Durability, Entry
 
@@ -24,9 +25,9 @@ def durability(
     path: Annotated[str | None, typer.Argument(help="One object, as bucket/key.")] = None,
     wait: Wait = 86_400.0,
 ) -> None:
-    """Read and verify every copy of every kind of stored data, and say how many losses it survives.
+    """Verify every copy of all data. Reports how many losses it survives.
 
-    This reads the whole archive, too. Ends with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
+    This reads the whole archive, too. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
     something could not be checked.
     """
     if path is not None:

@@ -42,7 +42,7 @@ def rotate(
 
 @command(app, "encryption abandon 5f0c9a1e7b3d2468")
 def abandon(session: Session, key_id: Annotated[str, typer.Argument(help="As `status` shows it.")]) -> None:
-    """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
+    """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
     _show(session, session.admin("DELETE", f"/encryption/keys/{quote(key_id, safe='')}"))
 
 

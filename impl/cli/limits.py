@@ -5,23 +5,22 @@ from typing import Annotated
 
 import typer
 
-from impl.cli.declaring import command, group
+from impl.cli.declaring import command, group, parse_size
 from impl.cli.output import size, table
 from impl.cli.session import Session
-from impl.cli.values import parse_size
 
 Subject = Annotated[str, typer.Argument(help="An access key id, or an account for all its keys and sessions together.")]
 
 app = group("Limit the rate of a key or an account.")
 
 
-@command(app, "limits list", name="list")
+@command(app, "limits list")
 def list_limits(session: Session) -> None:
     """Show all rate limits."""
     _show(session, session.admin("GET", "/limits"))
 
 
-@command(app, "limits set AKIABACKUP --requests 200 --bandwidth 50M", name="set")
+@command(app, "limits set AKIABACKUP --requests 200 --bandwidth 50M")
 def set_limit(
     session: Session,
     subject: Subject,

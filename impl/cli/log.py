@@ -11,8 +11,10 @@ import typer
 
 from impl.archive.opening import open_archive
 from impl.cli.declaring import AsJson, command, group
+from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
-from impl.cli.session import CommandError, Session
+from impl.cli.program import Config
+from impl.cli.session import Session
 from impl.config.file import load
 from impl.config.settings import Settings
 from impl.environment import RealClock, RealDisk, RealRandom
@@ -22,9 +24,7 @@ from impl.logtier.cold.reader import Cold
 from impl.logtier.log.remote import LogServer
 from impl.logtier.trace import Trace
 
-Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The nodes' configuration.")]
-
-app = group("Buckets that an ordered log decides: its marks, its restore drill, and its server.")
+app = group("The log-authoritative tier and its log server.")
 
 
 @command(app, "log status")
@@ -36,21 +36,21 @@ def status(session: Session) -> None:
         (f"hot tier of {found['node_id']}", found["purged"] + 1, found["applied"], size(found["hot_bytes"])),
         ("archive", max(found["floor"], 1), found["hwm"], size(found["archive_bytes"])),
     )
-    summary = "term {term}, low-water mark {lwm}, {runs} runs in the archive; {node_id} is a {role}".format(**found)
+    summary = "term {term}, low watermark {lwm}, {runs} runs in the archive; {node_id} is a {role}".format(**found)
     shown = [(where, *((first, last) if first <= last else (None, None)), held) for where, first, last, held in rows]
     session.show(found, table(("where", "from", "to", "size"), shown), summary)
 
 
 @command(app, "log release 1200")
 def release(session: Session, seq: Annotated[int, typer.Argument(min=0, help="A sequence number.")]) -> None:
-    """Raise the low-water mark, so that entries up to it are shipped. For log.low_water_mark: manual."""
+    """Raise the low watermark, so that entries up to it are shipped. For log.low_water_mark: manual."""
     found = session.admin("POST", "/log/release", seq=seq)
-    session.show(found, f"the low-water mark is {found['lwm']}")
+    session.show(found, f"the low watermark is {found['lwm']}")
 
 
 @command(app, "log drill")
 def drill(session: Session) -> None:
-    """Read all of the log's archive, and prove that it can be restored from. Ends with 1 if it cannot."""
+    """Read all of the log's archive, and prove that it can be restored from. Exits with 1 if it cannot."""
     with progress("reading the archive"):
         found = session.admin("POST", "/log/drill")
     verdict = "NOT RESTORABLE" if found["problems"] else "restorable from {floor} to {last}".format(**found)

@@ -7,16 +7,16 @@ import msgspec
 import typer
 
 from impl.api.admin.membership import MembershipStatus, MemberStatus
-from impl.cli.declaring import command, group
+from impl.cli.declaring import command, group, parse_duration, parse_size
+from impl.cli.http import CommandError
 from impl.cli.nodes import NodeId, wait_until
 from impl.cli.output import print_for_people, size, table
-from impl.cli.session import CommandError, Session
-from impl.cli.values import parse_duration, parse_size
+from impl.cli.session import Session
 
 
 def _finite(weight: float | None) -> float | None:
     if weight is not None and not math.isfinite(weight):
-        raise typer.BadParameter(f"{weight} is no weight; use a number above 0")
+        raise typer.BadParameter(f"{weight} is not a weight; use a number above 0")
     return weight
 
 
@@ -30,7 +30,7 @@ Weight = Annotated[
 
 _OUT = ("dead", "removed")
 
-app = group("Add, remove and replace nodes, and follow the moves of their slots.")
+app = group("Add, remove and replace nodes.")
 
 
 def membership(session: Session) -> MembershipStatus:
@@ -40,7 +40,7 @@ def membership(session: Session) -> MembershipStatus:
 
 @command(app, "members status")
 def status(session: Session) -> None:
-    """Show all members, and how far a move has come. Ends with 1 while slots are not where they belong."""
+    """Show all members, and how far a move has come. Exits with 1 while slots are not where they belong."""
     found = membership(session)
     pace, present = found.pace, [each for each in found.members if each.member.state != "removed"]
     notes = [
@@ -53,7 +53,7 @@ def status(session: Session) -> None:
     dead_after_s = 0 if pace.is_paused else pace.dead_after_s
     session.show(
         found,
-        f"epoch {found.epoch}: {'finalized' if found.is_finalized else unfinalized}; "
+        f"epoch {found.epoch}: {'stable' if found.is_finalized else unfinalized}; "
         f"{found.factor} replicas, write quorum {found.write_quorum}",
         f"moves: {'paused' if pace.is_paused else f'up to {size(pace.bytes_per_s)}/s for each node'}; a node that is "
         f"down is {f'declared dead after {dead_after_s:g} s' if dead_after_s else 'waited for'}\n",
@@ -74,7 +74,7 @@ def wait(
     def is_finalized() -> bool:
         found = membership(session)
         if any(each.member.node == found.seen_from and each.member.state in _OUT for each in found.members):
-            raise CommandError(f"{found.seen_from} is no member any more, and learns of no change; ask another node")
+            raise CommandError(f"{found.seen_from} is not a member any more, and learns of no change; ask another node")
         return found.is_current and found.is_finalized
 
     wait_until("all slots have moved", is_finalized, timeout)
@@ -129,7 +129,7 @@ def replace(
     _change(session, dry_run, nodes=[{"node": node, "state": "dead" if is_dead else "leaving"}, added | alike])
 
 
-@command(app, "members set n2 --weight 2", name="set")
+@command(app, "members set n2 --weight 2")
 def set_node(
     session: Session, node: NodeId, *, rack: Rack = None, weight: Weight = None, dry_run: DryRun = False
 ) -> None:
@@ -164,11 +164,11 @@ def pause(session: Session) -> None:
 
 @command(app, "members resume")
 def resume(session: Session) -> None:
-    """Go on after a pause."""
+    """Resume after a pause."""
     _pace(session, "moves go on", is_paused=False)
 
 
-@command(app, "members dead-after 30m", "members dead-after off")
+@command(app, "members dead-after 30m", "members dead-after off", name="dead-after")
 def dead_after(session: Session, time: Annotated[str, typer.Argument(help="Such as 30m, or off.")]) -> None:
     """Have a node declared dead once it is down for so long, if enough others are up to take its slots."""
     after_s = 0 if time == "off" else parse_duration(time)

@@ -1,4 +1,4 @@
-"""`amberio nodes` and `amberio disks`."""
+"""`amberio nodes`: operations on single nodes."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -12,8 +12,10 @@ from rich.table import Table
 
 from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus
 from impl.cli.declaring import command, group
-from impl.cli.output import size, state, table, warn
-from impl.cli.session import Session, Unavailable
+from impl.cli.http import Unavailable
+from impl.cli.output import size, state, table
+from impl.cli.program import warn
+from impl.cli.session import Session
 from impl.host.progress import progress
 
 POLL_S: Final = 0.3
@@ -22,8 +24,7 @@ WAIT_S: Final = 300.0
 NodeId = Annotated[str, typer.Argument(help="The node's id.")]
 Wait = Annotated[float, typer.Option(metavar="SECONDS", help="How long to wait for a node.")]
 
-app = group("List, drain and restart nodes, and read their logs.")
-disks_app = group()
+app = group("List, drain and restart nodes; show disks and logs.")
 
 
 def cluster_status(session: Session) -> ClusterStatus:
@@ -78,7 +79,7 @@ def _own(report: NodeReport | None) -> tuple[object, ...]:
     return size(free_bytes), size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
 
 
-@command(app, "nodes list", name="list")
+@command(app, "nodes list")
 def list_nodes(session: Session) -> None:
     """Show all nodes."""
     nodes = cluster_status(session).nodes
@@ -99,7 +100,7 @@ def drain(session: Session, node: NodeId, wait: Wait = 30.0) -> None:
 @command(app, "nodes undrain n2")
 def undrain(session: Session, node: NodeId) -> None:
     """Return a draining node to service."""
-    session.show(session.admin("PUT", f"/nodes/{node}/drain", draining=False), f"{node} gets work again")
+    session.show(session.admin("PUT", f"/nodes/{node}/drain", draining=False), f"{node} is back in service")
 
 
 @command(app, "nodes restart n2")
@@ -116,7 +117,7 @@ def logs(session: Session, node: NodeId) -> None:
     session.show(lines, *lines)
 
 
-@command(disks_app, "disks")
+@command(app, "nodes disks")
 def disks(session: Session) -> None:
     """Show the disks of all nodes."""
     found, is_whole = reports(session)

@@ -1,6 +1,5 @@
 """What commands print. Names may come from untrusted clients, so no control character or markup takes effect."""
 
-import sys
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
@@ -63,9 +62,3 @@ def moment(time_ms: int) -> str:
 def state(word: str) -> Text:
     """A status in its colour."""
     return Text(printable(word), _COLOURS.get(word, "red"))
-
-
-def warn(text: str) -> None:
-    """Say on standard error why a result is incomplete."""
-    with progress_hidden():
-        print(f"amberio: {printable(text)}", file=sys.stderr)

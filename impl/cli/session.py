@@ -2,35 +2,23 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 import botocore.session
 import msgspec
-import urllib3
 from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from rich.console import RenderableType
 
 from impl.api.admin.endpoints import PREFIX
-from impl.api.http.exchange import ErrorBody
+from impl.cli.http import CommandError, HttpClient
 from impl.cli.output import print_for_people, print_json
-from impl.errors import AmberioError
-from impl.host.printable import brief
 
 ENDPOINT: Final = "http://127.0.0.1:8080"
-TIMEOUT: Final = urllib3.Timeout(connect=5.0, read=300.0)
+TIMEOUT_S: Final = 300.0
 _BEFORE_DOT_SEGMENT: Final = re.compile(r"/(?=\.\.?(?:[/?]|$))")
-
-
-class CommandError(AmberioError):
-    """A command cannot do as asked."""
-
-
-class Unavailable(CommandError):
-    """The node does not answer, or asks for patience: another attempt may succeed."""
 
 
 class Session:
@@ -48,7 +36,7 @@ class Session:
         self.as_json = as_json
         self._region = self._aws.get_config_variable("region") or "us-east-1"
         authorities = self._aws.get_config_variable("ca_bundle")
-        self._http = urllib3.PoolManager(timeout=TIMEOUT, retries=False, ca_certs=authorities)
+        self._http = HttpClient(self.endpoint, TIMEOUT_S, ca_certs=authorities)
 
     def admin(self, method: str, path: str, /, **fields: object) -> Any:
         """Call the admin API, and return its decoded answer. `path` is below its prefix, and not percent-encoded.
@@ -72,31 +60,19 @@ class Session:
 
     def send(self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes = b"") -> bytes:
         """Send a signed request, and return the body of its answer. Raises CommandError unless it succeeds."""
-        url = self.endpoint + quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
-        request = AWSRequest(method, url, data=body)
+        target = quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
+        request = AWSRequest(method, self.endpoint + target, data=body)
         S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
         # urllib3 would resolve `.` and `..`, which are ordinary parts of a key; the signature is of the decoded path
-        url = _BEFORE_DOT_SEGMENT.sub("%2F", url)
-        return self._exchange(method, url, dict(request.headers), body)
+        target = _BEFORE_DOT_SEGMENT.sub("%2F", target)
+        return self._http.send(method, target, dict(request.headers), body).checked()
 
     def send_form(self, service: str, form: bytes) -> bytes:
         """Like `send`, for a call to `iam` or `sts`; the answer is JSON."""
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
         request = AWSRequest("POST", f"{self.endpoint}/", headers, form)
         SigV4Auth(self._credentials.get_frozen_credentials(), service, self._region).add_auth(request)
-        return self._exchange("POST", request.url, dict(request.headers), form)
-
-    def _exchange(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> bytes:
-        try:
-            reply = self._http.request(method, url, body=body or None, headers=headers, redirect=False)
-        except urllib3.exceptions.HTTPError as error:
-            raise Unavailable(f"{self.endpoint} does not answer: {brief(error)}; check --endpoint") from None
-        if reply.status < 300:
-            return reply.data
-        text = (
-            _refusal(reply.data) or f"{self.endpoint} answers with HTTP status {reply.status}; is it an Amberio node?"
-        )
-        raise Unavailable(text) if reply.status in (502, 503, 504) else CommandError(text)
+        return self._http.send("POST", "/", dict(request.headers), form).checked()
 
     def client(self, service: str) -> Any:
         """A botocore client of the same node, for `s3`, `iam` or `sts`. Its errors end the command with code 2."""
@@ -109,15 +85,3 @@ class Session:
             print_json(result)
         else:
             print_for_people(*for_people)
-
-
-def _refusal(body: bytes) -> str | None:
-    """The code and the message in an error of the admin API, of IAM or of the catalog."""
-    with suppress(msgspec.DecodeError):
-        refusal = msgspec.json.decode(body, type=ErrorBody).error
-        return f"{refusal.code}: {refusal.message}"
-    with suppress(msgspec.DecodeError, LookupError, TypeError):
-        return "{Code}: {Message}".format(**msgspec.json.decode(body)["Error"])
-    with suppress(msgspec.DecodeError, LookupError, TypeError):
-        return "{type}: {message}".format(**msgspec.json.decode(body)["error"])
-    return None

@@ -1,4 +1,4 @@
-"""`amberio verify`: TLC judges a running cluster, on this machine."""
+"""`amberio verify`: TLC checks a running cluster, on this machine."""
 
 import asyncio
 import base64
@@ -53,14 +53,14 @@ def _whole_lines_bytes(file: Path) -> int:
 @command(app, "verify", "verify --minutes 60 --out runs/today")
 def verify(
     session: Session,
-    minutes: Annotated[float, typer.Option(min=0, metavar="N", help="Judge the paths used in this time.")] = 10.0,
+    minutes: Annotated[float, typer.Option(min=0, metavar="N", help="Check the paths used in this time.")] = 10.0,
     out: Annotated[Path | None, typer.Option(metavar="DIR", help="Keep the traces and the HTML report.")] = None,
     removed: Annotated[
         list[Path] | None,
         typer.Option(metavar="DIR", exists=True, file_okay=False, help="The traces of removed nodes (repeatable)."),
     ] = None,
 ) -> None:
-    """Replay the running cluster's traces against the specification.
+    """Check the cluster's traces against the specification.
 
     The whole history of each recent path is replayed. So all nodes must be up, and must have had trace.enabled since
     the cluster's first start. The traces of nodes that were removed are needed, too.

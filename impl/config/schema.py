@@ -205,8 +205,7 @@ def _declaration(field: msgspec.structs.FieldInfo) -> Setting:
 
 def _read_section(section: type[_Section], source: Source) -> _Section:
     values = {setting.name: _read_setting(setting, _locate(setting, source)) for setting in settings_in(section)}
-    settings: _Section = section(**values)
-    return settings.validated(source)
+    return section.validated(section(**values), source)
 
 
 def _locate(setting: Setting, section: Source) -> Source:

@@ -3,75 +3,46 @@
 import os
 import pkgutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
-from impl.cli import COMMANDS
+from impl.cli.program import COMMANDS, PROGRAM, RUN, Config, LocalNode, epilog, unwrapped, warn
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
 from impl.server.main import node_environment, run, serve
 from impl.server.process import version
-from impl.server.program import PROGRAM, complain
 from impl.server.start import from_cluster, from_file
 
 JOIN_WAIT_S: Final = 30.0
-DRAIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
 VERSION: Final = "--version"
 COMPLETION: Final = ("--install-completion", "--show-completion")
 
-EXIT_CODES: Final = {
-    "start": ("stopped, or initialised", "failed while running: the log says why", "cannot start as asked"),
-    "join": ("stopped", "failed while running: the log says why", "cannot join or start as asked"),
-    "quickstart": ("stopped", "failed while running: the log says why", "cannot start as asked"),
-    "drain": ("done", "requests are still under way after --wait: wait longer", "cannot do as asked"),
-    "undrain": ("done", "", "cannot do as asked"),
-}
-"""What 0, 1 and 2 mean, for each command; "" if it never ends so. Also for `docs/reference/errors.md`."""
+EXIT_CODES: Final = ("stopped, or initialised", "failed while running: see the log", "could not start")
+"""What 0, 1 and 2 mean for the commands that run a node."""
 
-ABOUT: Final = """Run one node of an Amberio cluster, or administer a running cluster.
+ABOUT: Final = """Run a node of an Amberio cluster, or administer a running cluster.
 
-SIGTERM or SIGINT stops a node; SIGHUP reloads its configuration. The commands that administer find their key as the AWS
-CLI does, and the cluster in AMBERIO_ENDPOINT.
-
-Without a command, the options are those of start. A cluster of one node needs this config.yaml (chmod 600):
-
-\b
-  initial_cluster:
-    nodes:
-      - {node_id: n1, bind_addr: "127.0.0.1:8080", disks: [{path: ./data/n1}]}
-  auth: {cluster_secret: "${AMBERIO_SECRET}"}
+Without a command, the options are those of start. Administrative commands
+find their key as the AWS CLI does, and the cluster in AMBERIO_ENDPOINT.
 """
-
-
-def _epilog(command: str, *examples: str) -> str:
-    shown = "".join(f"  {PROGRAM} {example}\n" for example in examples)
-    codes = "; ".join(f"{code} {meaning}" for code, meaning in enumerate(EXIT_CODES[command]) if meaning)
-    return f"\b\nExamples:\n{shown}\nExit codes: {codes}."
-
 
 app = typer.Typer(
     help=ABOUT,
-    epilog=_epilog("start", "quickstart ./data", "--config config.yaml --node n1"),
-    rich_markup_mode=None,
-    context_settings={"help_option_names": HELP, "max_content_width": 120},
+    epilog=epilog(["quickstart ./data", "--config config.yaml --node n1"], EXIT_CODES),
+    no_args_is_help=True,
+    context_settings={"help_option_names": HELP},
 )
 
-Config = Annotated[
-    Path,
-    typer.Option("--config", "--conf", metavar="FILE", readable=False, help="The cluster's configuration (YAML)."),
-]
 NodeId = Annotated[str, typer.Option(metavar="ID", help="One of the cluster's nodes.")]
 NoMigrate = Annotated[bool, typer.Option("--no-migrate", help="Refuse data of an older format; do not migrate it.")]
 NoDirectPath = Annotated[bool, typer.Option("--no-direct-path", help="Send every request through Tornado's handlers.")]
-AsJson = Annotated[bool, typer.Option("--json", help="Print the node's answer as JSON.")]
-DrainWait = Annotated[float, typer.Option(metavar="SECONDS", help="How long drain waits for requests in progress.")]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -81,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         commands(*given[:1]).main(given, "amberio" if Path(sys.argv[0]).name == "amberio" else PROGRAM)
     except AmberioError as error:
-        complain(str(error))
+        warn(*str(error).split("\n"))
         return 2
     except SystemExit as ended:
         return int(ended.code or 0)
@@ -92,9 +63,14 @@ def commands(called: str = "") -> TyperGroup:
     """The commands. If `called` is one of them, no module is imported for the others: a node must start fast."""
     found = typer.main.get_command(app)
     assert isinstance(found, TyperGroup)
-    if called not in found.commands:
-        for name in (called,) if called in COMMANDS else COMMANDS:
-            found.add_command(typer.main.get_command(pkgutil.resolve_name(COMMANDS[name])), name)
+    is_known = any(called in names for names in (found.commands, *COMMANDS.values()))
+    for heading, apps in COMMANDS.items():
+        for name, location in apps.items():
+            if name == called or not is_known:
+                command = typer.main.get_command(pkgutil.resolve_name(f"impl.cli.{location}"))
+                assert isinstance(command, TyperCommand | TyperGroup)
+                command.name, command.rich_help_panel = name, heading
+                found.add_command(command)
     return found
 
 
@@ -102,6 +78,11 @@ def with_command(arguments: Sequence[str]) -> list[str]:
     """The arguments, with `start` in front if they begin with an option."""
     is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION, VERSION)
     return ["start", *arguments] if is_implied else list(arguments)
+
+
+def _command(*examples: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    ending = epilog(examples, EXIT_CODES)
+    return lambda function: app.command(help=unwrapped(function), epilog=ending, rich_help_panel=RUN)(function)
 
 
 def _show_version(is_wanted: bool) -> None:
@@ -117,7 +98,7 @@ def _options(
     """The options that need no command."""
 
 
-@app.command(epilog=_epilog("quickstart", "quickstart", "quickstart /srv/try --nodes 3"))
+@_command("quickstart", "quickstart /srv/try --nodes 3")
 def quickstart(
     directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="For data, keys and logs.")] = Path("amberio-data"),
     nodes: Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")] = None,
@@ -130,26 +111,25 @@ def quickstart(
     The first start writes DIR/config.yaml and DIR/keys.yaml, readable only by you, and later starts use them. They are
     ordinary files: edit them, or run the nodes with start. To serve other machines, use --host 0.0.0.0.
     """
-    # imported late, here and below: a plain start needs no HTTP client
-    from impl.server.local_cluster import run_cluster
-    from impl.server.quickstart import Wanted, greeting, prepare
+    # imported late: a plain start needs no HTTP client
+    from impl.server.quickstart import QuickstartOptions, greeting, prepare, run_cluster
 
-    place = prepare(directory, Wanted(nodes, host, port, trace or None))
-    if len(place.settings.nodes) > 1:
-        raise typer.Exit(run(run_cluster(place.configuration, place.settings, greeting(place))))
-    raise typer.Exit(run(serve(from_file(place.configuration, None), greeting=greeting(place))))
+    trial = prepare(directory, QuickstartOptions(nodes, host, port, trace or None))
+    if len(trial.settings.nodes) > 1:
+        raise typer.Exit(run(run_cluster(trial.configuration, trial.settings, greeting(trial))))
+    raise typer.Exit(run(serve(from_file(trial.configuration, None), greeting=greeting(trial))))
 
 
-@app.command(epilog=_epilog("start", "start --conf config.yaml --node n1", "start --conf config.yaml --node n1 --init"))
+@_command("start --conf config.yaml --node n1", "start --conf config.yaml --node n1 --init")
 def start(
     config: Config,
-    node: Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")] = None,
+    node: LocalNode = None,
     init: Annotated[
         bool, typer.Option("--init", help="Register the cluster's configuration, declare the disks new, and exit.")
     ] = False,
     restored: Annotated[
         bool,
-        typer.Option("--restored", help="Declare that ALL nodes were restored, and exit (docs/operate/backup.md)."),
+        typer.Option("--restored", help="Declare that ALL nodes were restored, and exit."),
     ] = False,
     accepts_settings: Annotated[
         bool,
@@ -159,6 +139,8 @@ def start(
     no_direct_path: NoDirectPath = False,
 ) -> None:
     """Run a node from a configuration file.
+
+    SIGTERM or SIGINT stops it, and SIGHUP reloads the file. quickstart writes a file to start from.
 
     A node with an empty disk asks the others whether it is new or has lost its disk. So a new cluster serves once all
     nodes that share slots have started; until then, /_/api/v1/healthz names the missing ones. If they cannot start
@@ -172,7 +154,7 @@ def start(
     cluster, node_id = own.agreed.cluster, own.me.node_id
     if init:
         if own.agreed.notice:
-            complain(own.agreed.notice)
+            warn(own.agreed.notice)
         initialise(own.settings, cluster, node_id, node_environment(), may_migrate=not no_migrate)
         what = "initialised" if own.agreed.is_fresh else "was initialised before"
         print(f"{node_id}: cluster {cluster.cluster_id} {what}")
@@ -186,12 +168,9 @@ def start(
         raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
 
 
-@app.command(
-    epilog=_epilog(
-        "join",
-        "join cluster://10.0.0.1:8080 --node n2",
-        "join cluster://10.0.0.1:8080,10.0.0.3:8080 --node n2 --data /srv/amberio --secret-file secret",
-    )
+@_command(
+    "join cluster://10.0.0.1:8080 --node n2",
+    "join cluster://10.0.0.1:8080,10.0.0.3:8080 --node n2 --data /srv/amberio --secret-file secret",
 )
 def join(
     url: Annotated[str, typer.Argument(metavar="cluster://HOST:PORT", help="A running node, or several with commas.")],
@@ -220,24 +199,3 @@ def join(
     tls = PeerTlsSettings(*peer_tls) if peer_tls else None
     own = from_cluster(url, node, data or [], secret_file=secret_file, peer_tls=tls, wait_s=wait)
     raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
-
-
-@app.command(epilog=_epilog("drain", "drain --conf config.yaml --node n1"))
-def drain(config: Config, node: NodeId, wait: DrainWait = DRAIN_WAIT_S, as_json: AsJson = False) -> None:
-    """Send new work away from a running node.
-
-    Its /_/api/v1/healthz answers 503, so that load balancers avoid it; other nodes list it last for its slots, and take
-    over its background work. It still answers any request, and votes until it is stopped. No data is moved: while it is
-    stopped, its slots have one replica less. It drains until undrain, or until it restarts.
-    """
-    from impl.server.draining import set_draining
-
-    raise typer.Exit(set_draining(config, node, wanted=True, wait_s=wait, as_json=as_json))
-
-
-@app.command(epilog=_epilog("undrain", "undrain --conf config.yaml --node n1"))
-def undrain(config: Config, node: NodeId, wait: DrainWait = DRAIN_WAIT_S, as_json: AsJson = False) -> None:
-    """Return a draining node to service."""
-    from impl.server.draining import set_draining
-
-    raise typer.Exit(set_draining(config, node, wanted=False, wait_s=wait, as_json=as_json))

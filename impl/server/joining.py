@@ -10,6 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from impl.cli.http import call_internal_api
+from impl.cli.program import warn
 from impl.cluster.secret import Secret
 from impl.config.file import settings_of
 from impl.config.schema import Address
@@ -17,13 +19,11 @@ from impl.config.settings import Settings
 from impl.environment import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
-from impl.server.asking import ask
-from impl.server.program import complain
 from impl.server.sharing import SECRET_VARIABLE, Shared, with_data
 
 SCHEME: Final = "cluster://"
 COPY: Final = "joined.json"
-AGAIN_S: Final = 0.5
+RETRY_S: Final = 0.5
 
 
 class SeedRegistry:
@@ -99,7 +99,9 @@ def seeds_of(url: str) -> list[Address]:
     seeds = []
     for text in url.removeprefix(SCHEME).rstrip("/").split(","):
         if not url.startswith(SCHEME) or (seed := Address.parse(text)) is None:
-            raise ConfigError(f"{url} names no node; use {SCHEME}host:port, such as {SCHEME}127.0.0.1:8080")
+            raise ConfigError(
+                f"{url} is not the address of a node; use {SCHEME}host:port, such as {SCHEME}127.0.0.1:8080"
+            )
         seeds.append(seed)
     return seeds
 
@@ -136,18 +138,18 @@ def _fetch(seeds: Sequence[Address], node_id: str, secret: Secret, tls: ssl.SSLC
         silent = []
         for seed in seeds:
             try:
-                return msgspec.json.decode(ask(seed, "GET", target, secret, tls), type=Shared)
+                return msgspec.json.decode(call_internal_api(seed, "GET", target, secret, tls), type=Shared)
             except PeerError as error:
                 silent.append(str(error))
             except msgspec.DecodeError as error:
-                raise ConfigError(f"{seed} sent what cannot be read: {error}; check its version") from None
+                raise ConfigError(f"{seed} sent an invalid response: {error}; check its version") from None
         left_s = end_s - clock.monotonic_s()
         if left_s <= 0:
             raise PeerError(f"no node of the cluster answers: {'; '.join(silent)}; check that one runs there")
         if not is_reported:
-            complain(f"{'; '.join(silent)}; asking again for {left_s:.0f} s")
+            warn(f"{'; '.join(silent)}; retrying for {left_s:.0f} s")
             is_reported = True
-        time.sleep(min(AGAIN_S, left_s))
+        time.sleep(min(RETRY_S, left_s))
 
 
 def _read(copy: Path) -> Shared:

@@ -161,9 +161,9 @@ class _RelayClient(Job):
         self._threads = ThreadPoolExecutor(RELAY_CONCURRENCY, "relay")
 
     async def post(self, address: Address, body: bytes) -> bytes:
-        from impl.server.asking import ask  # late: a plain start needs no HTTP client
+        from impl.cli.http import call_internal_api  # late: a plain start needs no HTTP client
 
-        post = partial(ask, address, "POST", RELAY, self._secret, self._tls, body)
+        post = partial(call_internal_api, address, "POST", RELAY, self._secret, self._tls, body)
         return await asyncio.get_running_loop().run_in_executor(self._threads, post)
 
     async def close(self) -> None:

@@ -1,36 +1,52 @@
 """`quickstart`: a trial server from nothing. Writes a configuration and keys once, then explains how to use them.
 
 The result is an ordinary configuration, which can be edited and run with `start --conf`. Existing files are never
-overwritten, so the keys stay the same.
+overwritten, so the keys stay the same. Several nodes run as child processes, which start and stop together.
 """
 
+import asyncio
 import contextlib
+import ctypes
 import errno
 import json
 import os
 import secrets
 import shlex
+import signal
 import socket
 import string
+import sys
 import sysconfig
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
 from impl.api.console.api import PREFIX as CONSOLE
+from impl.cli.http import HttpClient, Unavailable
+from impl.cli.program import PROGRAM, warn
+from impl.config.cluster import WILDCARDS, Replication
 from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
+from impl.environment import RealClock
 from impl.errors import ConfigError
-from impl.server.program import PROGRAM
+from impl.host.progress import progress
+from impl.server.stopping import StopSignals
 
 HOST: Final = "127.0.0.1"
 PORT: Final = 8080
 PORT_MAX: Final = 65535
 PORTS_TRIED: Final = 100
+HEALTH: Final = "/_/api/v1/healthz"
+RESPONSE_S: Final = 2.0
+POLL_S: Final = 0.1
+LAST_BYTES: Final = 4096
+_PR_SET_PDEATHSIG: Final = 1
+_LIBC: Final = ctypes.CDLL(None)
 CONFIGURATION: Final = """\
 # Made by quickstart, and yours to edit. To run one of its nodes:
 #   {program} start --conf {file} --node n1
@@ -49,7 +65,7 @@ keys:
 """
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class QuickstartOptions(msgspec.Struct, frozen=True):
     """Options from the command line; None means the existing value, or the default."""
 
     nodes: int | None = None
@@ -58,7 +74,7 @@ class Wanted(msgspec.Struct, frozen=True):
     trace: bool | None = None
 
 
-class Place(msgspec.Struct, frozen=True):
+class TrialDirectory(msgspec.Struct, frozen=True):
     """A directory with everything that a server needs to start."""
 
     directory: Path
@@ -66,36 +82,36 @@ class Place(msgspec.Struct, frozen=True):
     settings: Settings
 
 
-def prepare(directory: Path, wanted: Wanted) -> Place:
-    """Write the configuration and keys unless they exist. Raises ConfigError if existing ones contradict `wanted`."""
+def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
+    """Write the configuration and keys unless they exist. Raises ConfigError if existing ones contradict `options`."""
     directory = directory.absolute()
     file = directory / "config.yaml"
     if not file.exists():
         try:
             directory.mkdir(parents=True, exist_ok=True)
             _write_keys(directory / "keys.yaml")
-            _write_once(file, _configuration(directory, file, wanted))
+            _write_once(file, _configuration(directory, file, options))
         except OSError as error:
             raise ConfigError(f"{directory}: cannot be used: {error.strerror}; give another directory") from None
     settings = load(file, os.environ)
-    _compare(file, settings, wanted)
-    return Place(directory, file, settings)
+    _compare(file, settings, options)
+    return TrialDirectory(directory, file, settings)
 
 
-def greeting(place: Place) -> str:
+def greeting(trial: TrialDirectory) -> str:
     """The introduction for a first-time user. Its indented lines can be pasted into a shell."""
-    urls = [f"http://{_dialled(node.bind_addr)}" for node in place.settings.nodes]
+    urls = [f"http://{_dialled(node.bind_addr)}" for node in trial.settings.nodes]
     others = f" (also {', '.join(urls[1:])})" if urls[1:] else ""
     lines = [
         f"Amberio serves S3 at {urls[0]}{others}",
-        *([f"Its console is at {urls[0]}{CONSOLE}"] if place.settings.console.enabled else []),
-        f"Data, keys and configuration are in {place.directory}. Ctrl-C ends it, the same command starts it again.",
+        *([f"Its console is at {urls[0]}{CONSOLE}"] if trial.settings.console.enabled else []),
+        f"Data, keys and configuration are in {trial.directory}. Ctrl-C ends it, the same command starts it again.",
     ]
-    if (credential := _root_key(place.settings)) is None:
+    if (credential := _root_key(trial.settings)) is None:
         return "\n".join(lines)
     key_id, secret = credential.identity.access_key_id, credential.secret
     keys = f"AWS_ACCESS_KEY_ID={key_id} AWS_SECRET_ACCESS_KEY={secret}"
-    aws = f"{keys} aws --region {place.settings.s3.region} --endpoint-url {urls[0]}"
+    aws = f"{keys} aws --region {trial.settings.s3.region} --endpoint-url {urls[0]}"
     lines += [
         "",
         f"access key  {key_id}",
@@ -108,7 +124,7 @@ def greeting(place: Place) -> str:
         "",
         "Set up a shell for the manual's examples with aws and amberio:",
         "",
-        f"  export {keys} AWS_DEFAULT_REGION={place.settings.s3.region} AWS_ENDPOINT_URL={urls[0]}",
+        f"  export {keys} AWS_DEFAULT_REGION={trial.settings.s3.region} AWS_ENDPOINT_URL={urls[0]}",
         f'  export ENDPOINT={urls[0]} PATH="$PATH":{shlex.quote(sysconfig.get_path("scripts"))}',
     ]
     if credential.token:
@@ -118,9 +134,9 @@ def greeting(place: Place) -> str:
     return "\n".join([*lines, ""])
 
 
-def _configuration(directory: Path, file: Path, wanted: Wanted) -> str:
-    host, count = wanted.host or HOST, wanted.nodes or 1
-    ports = _ports(host, count, wanted.port)
+def _configuration(directory: Path, file: Path, options: QuickstartOptions) -> str:
+    host, count = options.host or HOST, options.nodes or 1
+    ports = _ports(host, count, options.port)
     nodes = "\n".join(
         f'    - {{node_id: n{number}, bind_addr: "{Address(host, port)}", '
         f'advertise_addr: "{_dialled(Address(host, port))}", '
@@ -134,7 +150,7 @@ def _configuration(directory: Path, file: Path, wanted: Wanted) -> str:
         nodes=nodes,
         secret=secret,
         keys=_quoted(directory / "keys.yaml"),
-        trace=json.dumps(bool(wanted.trace)),
+        trace=json.dumps(bool(options.trace)),
         traces=_quoted(directory / "traces"),
     )
 
@@ -193,14 +209,14 @@ def _is_free(host: str, port: int) -> bool:
     return True
 
 
-def _compare(file: Path, settings: Settings, wanted: Wanted) -> None:
+def _compare(file: Path, settings: Settings, options: QuickstartOptions) -> None:
     """Options only apply to the first start; raises ConfigError for one that would be ignored now."""
     first = settings.nodes[0].bind_addr
     for option, given, there in (
-        ("nodes", wanted.nodes, len(settings.nodes)),
-        ("host", wanted.host, first.host),
-        ("port", wanted.port, first.port),
-        ("trace", wanted.trace, settings.trace.enabled),
+        ("nodes", options.nodes, len(settings.nodes)),
+        ("host", options.host, first.host),
+        ("port", options.port, first.port),
+        ("trace", options.trace, settings.trace.enabled),
     ):
         if given is not None and given != there:
             raise ConfigError(
@@ -210,7 +226,7 @@ def _compare(file: Path, settings: Settings, wanted: Wanted) -> None:
 
 def _dialled(address: Address) -> Address:
     """The address at which local clients reach a listener."""
-    return Address(HOST, address.port) if address.host in ("0.0.0.0", "::", "") else address
+    return Address(HOST, address.port) if address.host in WILDCARDS else address
 
 
 def _root_key(settings: Settings) -> Credential | None:
@@ -219,3 +235,143 @@ def _root_key(settings: Settings) -> Credential | None:
     keys = load_keys(settings.s3.credentials_file)
     root = next((identity for identity in keys.identities() if identity.root), None)
     return None if root is None else keys.find(root.access_key_id)
+
+
+class NodeProcess(msgspec.Struct, frozen=True):
+    """A node that was started; its output goes to the file `log`."""
+
+    node_id: str
+    address: Address
+    command: Sequence[str]
+    log: Path
+    process: asyncio.subprocess.Process
+
+
+async def run_cluster(configuration: Path, settings: Settings, greeting: str) -> int:
+    """Run all nodes of a configuration until SIGINT, SIGTERM or SIGHUP; `greeting` is printed once all of them serve.
+
+    If a node exits by itself, that is reported, with the consequences for the others; if not all nodes serve yet, the
+    others are stopped as well. Returns the exit code: 0 if asked to stop, 1 if no node is left, 2 if not all have
+    started.
+    """
+    stop = StopSignals()
+    stop.listen()
+    print(f"Starting {len(settings.nodes)} nodes ...", file=sys.stderr)
+    children = [await _start(configuration, node.node_id, node.advertise_addr) for node in settings.nodes]
+    serving = asyncio.create_task(_wait_until_all_serve(children))
+    ends = [
+        asyncio.create_task(_report_end(child, children, settings.replication, stop, serving)) for child in children
+    ]
+    stopping = asyncio.create_task(stop.leave.wait())
+    with progress("waiting until all nodes serve"):
+        await asyncio.wait({serving, stopping, *ends}, return_when=asyncio.FIRST_COMPLETED)
+    have_started = serving.done() and not any(end.done() for end in ends)
+    if have_started:
+        print(greeting, flush=True)
+        all_ended = asyncio.create_task(asyncio.wait(ends))
+        await asyncio.wait({stopping, all_ended}, return_when=asyncio.FIRST_COMPLETED)
+    was_stopped = stop.leave.is_set()
+    stop.leave.set()
+    serving.cancel()
+    await _end(children, stop)
+    return 0 if was_stopped else 1 if have_started else 2
+
+
+async def _start(configuration: Path, node_id: str, address: Address) -> NodeProcess:
+    command = [sys.executable, "-m", "impl.server", "start", "--conf", str(configuration), "--node", node_id]
+    file = configuration.with_name(f"{node_id}.log")
+    with file.open("wb") as log:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,  # Ctrl-C must reach only us, or a node would get two signals
+            preexec_fn=_end_with_parent if sys.platform == "linux" else None,
+        )
+    return NodeProcess(node_id, address, command, file, process)
+
+
+def _end_with_parent() -> None:
+    """Runs in the child before the node starts: the kernel will send SIGINT when the parent dies, even by kill -9."""
+    _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGINT)
+
+
+async def _report_end(
+    child: NodeProcess,
+    children: Sequence[NodeProcess],
+    replication: Replication,
+    stop: StopSignals,
+    serving: asyncio.Task[Mapping[str, int]],
+) -> None:
+    """Wait until a node exits, and report it unless it was asked to stop."""
+    code = await child.process.wait()
+    if stop.leave.is_set():
+        return
+    how = f"was killed by signal {-code}" if code < 0 else f"ended with exit code {code}"
+    warn(f"{child.node_id} {how}")
+    if code > 0:  # a killed process has no time to log why
+        for line in _last_lines(child.log, serving.result()[child.node_id] if serving.done() else 0):
+            warn(f"  {child.log.name}: {line}")
+    if serving.done():
+        responses = await asyncio.gather(*(asyncio.to_thread(_status, each.address) for each in children))
+        running = sum(status is not None for status in responses)
+        warn(f"{outlook(running, len(children), replication)}; to start it again: {shlex.join(child.command)}")
+
+
+def outlook(running: int, nodes: int, replication: Replication) -> str:
+    """What the cluster can still do with this many running nodes, going by the slots that lost the most replicas."""
+    if not running:
+        return "no node is left"
+    replicas = replication.factor - (nodes - running)
+    missing = replication.min_write_replicas - replicas
+    if missing <= 0:
+        return "the others go on"
+    can_read = replicas > replication.factor - replication.min_write_replicas
+    what = "written" if can_read else "read or written"
+    some = "nothing can" if nodes == replication.factor else "some objects cannot"
+    again = "one is" if missing == 1 else f"{missing} are"
+    return f"no quorum is left: {some} be {what} until {again} started again"
+
+
+def _last_lines(log: Path, after_bytes: int, count: int = 5) -> list[str]:
+    """The last lines that were logged after this offset."""
+    with log.open("rb") as opened:
+        opened.seek(max(after_bytes, log.stat().st_size - LAST_BYTES))
+        return opened.read().decode(errors="replace").splitlines()[-count:]
+
+
+async def _wait_until_all_serve(children: Sequence[NodeProcess]) -> Mapping[str, int]:
+    """Wait until all nodes serve. Returns the size of each node's log at that time, which covers its start."""
+    clock = RealClock()
+    for child in children:
+        # any status but 503 will do: health checks may require credentials
+        while await asyncio.to_thread(_status, child.address) in (None, 503):
+            await clock.sleep(POLL_S)
+    return {child.node_id: child.log.stat().st_size for child in children}
+
+
+def _status(address: Address) -> int | None:
+    """The status of a node's health check; None if no node answers."""
+    try:
+        with HttpClient(f"http://{address}", RESPONSE_S) as client:
+            response = client.send("GET", HEALTH)
+    except Unavailable:
+        return None
+    return response.status if response.headers.get("Server") == "amberio" else None
+
+
+async def _end(children: Sequence[NodeProcess], stop: StopSignals) -> None:
+    """Ask all nodes to stop, and wait until they have; another signal to this process kills them."""
+    for child in children:
+        if child.process.returncode is None:
+            child.process.send_signal(signal.SIGINT)
+    ended = asyncio.ensure_future(asyncio.gather(*(child.process.wait() for child in children)))
+    forced = asyncio.create_task(stop.cut.wait())
+    tasks: set[asyncio.Future[Any]] = {ended, forced}
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    forced.cancel()
+    for child in children:
+        if child.process.returncode is None:
+            child.process.kill()
+    await ended

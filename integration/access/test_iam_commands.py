@@ -45,39 +45,39 @@ def test_a_user_is_set_up_explained_and_removed_as_the_manual_says(
     ann.s3.put_object(Bucket="homes", Key="ann/notes")
     with pytest.raises(ClientError) as denied:
         ann.s3.put_object(Bucket="homes", Key="bob/notes")
-    assert "no identity-based policy allows it" in run(operator, f"access explain '{denied.value}'")
-    assert "statement 2 of policy home allows" in run(operator, "access simulate s3:PutObject homes/ann/x --user ann")
-    run(operator, "access simulate s3:PutObject homes/bob/notes --user ann --context aws:SourceIp=192.0.2.7", 1)
+    assert "no identity-based policy allows it" in run(operator, f"iam explain '{denied.value}'")
+    assert "statement 2 of policy home allows" in run(operator, "iam simulate s3:PutObject homes/ann/x --user ann")
+    run(operator, "iam simulate s3:PutObject homes/bob/notes --user ann --context aws:SourceIp=192.0.2.7", 1)
 
-    run(operator, "roles create auditor --trust-user ann")
-    run(operator, "policies attach AmazonS3ReadOnlyAccess --role auditor")
-    Caller(nodes, run(ann, "roles assume auditor --minutes 30 --json")).s3.get_bucket_acl(Bucket="homes")
+    run(operator, "iam roles create auditor --trust-user ann")
+    run(operator, "iam policies attach AmazonS3ReadOnlyAccess --role auditor")
+    Caller(nodes, run(ann, "iam roles assume auditor --minutes 30 --json")).s3.get_bucket_acl(Bucket="homes")
     for _ in range(6):
-        run(operator, "policies put home home.json")
-    assert run(operator, "policies show home --json") == json.loads(policy)
+        run(operator, "iam policies put home home.json")
+    assert run(operator, "iam policies show home --json") == json.loads(policy)
     for kind, name, part in (("users", "ann", "staff"), ("groups", "staff", "home"), ("roles", "auditor", "ReadOnly")):
-        assert name in run(operator, f"{kind} list") and part in run(operator, f"{kind} show {name}")
-        assert "DeleteConflict" in run(operator, f"{kind} delete {name}", 2)
-        run(operator, f"{kind} delete {name} --force")
-    run(operator, "policies delete home")
-    assert "home" not in run(operator, "policies list")
-    assert "InvalidClientTokenId" in run(ann, "access whoami", 2)
+        assert name in run(operator, f"iam {kind} list") and part in run(operator, f"iam {kind} show {name}")
+        assert "DeleteConflict" in run(operator, f"iam {kind} delete {name}", 2)
+        run(operator, f"iam {kind} delete {name} --force")
+    run(operator, "iam policies delete home")
+    assert "home" not in run(operator, "iam policies list")
+    assert "InvalidClientTokenId" in run(ann, "iam whoami", 2)
 
 
 def test_an_operator_manages_a_tenant_and_its_keys(nodes: IamNodes) -> None:
     operator = nodes.operator
-    acme = Caller(nodes, run(operator, "tenants create acme --json")["AccessKey"])
+    acme = Caller(nodes, run(operator, "iam tenants create acme --json")["AccessKey"])
     key = acme.keys["AccessKeyId"]
-    assert key in run(acme, "keys list") and "acme" in run(operator, "tenants list")
-    assert "export AWS_SECRET_ACCESS_KEY=" in run(operator, "keys create --tenant acme")
+    assert key in run(acme, "iam keys list") and "acme" in run(operator, "iam tenants list")
+    assert "export AWS_SECRET_ACCESS_KEY=" in run(operator, "iam keys create --tenant acme")
     for line, works in (
-        ("tenants suspend acme", False),
-        ("tenants resume acme", True),
-        (f"keys disable {key} --tenant acme", False),
-        (f"keys enable {key} --tenant acme", True),
-        (f"keys delete {key} --tenant acme", False),
+        ("iam tenants suspend acme", False),
+        ("iam tenants resume acme", True),
+        (f"iam keys disable {key} --tenant acme", False),
+        (f"iam keys enable {key} --tenant acme", True),
+        (f"iam keys delete {key} --tenant acme", False),
     ):
         run(operator, line)
         assert (outcome(acme.s3.list_buckets) == "ok") == works, line
-    run(operator, "tenants delete acme")
-    assert run(operator, "tenants list --json") == []
+    run(operator, "iam tenants delete acme")
+    assert run(operator, "iam tenants list --json") == []

@@ -137,7 +137,7 @@ def test_only_who_has_a_certificate_of_the_clusters_authority_is_answered_at_the
 
 def test_operators_reach_nodes_by_the_same_way(nodes: ApartNodes, tmp_path: Path) -> None:
     file = str(nodes.config("n2"))
-    for wanted, expected in (("drain", "nothing is under way"), ("undrain", "gets work again")):
+    for wanted, expected in (("drain", "no request in progress"), ("undrain", "is back in service")):
         done = command(nodes, wanted, "--config", file, "--node", "n2")
         assert done.returncode == 0 and expected in done.stdout, done
     url, tls = f"cluster://127.0.0.1:{nodes.peer_ports['n1']}", [str(path) for path in nodes.files.values()]

@@ -37,15 +37,15 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
 def test_any_node_reports_on_all_nodes_and_disks(nodes: Administered) -> None:
     shown = nodes.amberio("cluster", "status", at="n3")
     assert shown.code == 0 and "is healthy, as seen from n3" in shown.out and "2048 with all replicas" in shown.out
-    wait_until(lambda: all(disk["size_bytes"] for disk in nodes.json("disks")))
-    disks = nodes.json("disks")
+    wait_until(lambda: all(disk["size_bytes"] for disk in nodes.json("nodes", "disks")))
+    disks = nodes.json("nodes", "disks")
     assert [disk["path"] for disk in disks] == [str(nodes.disk(node)) for node in nodes.names]
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 
 
 def test_answers_fit_the_openapi_document(nodes: Administered) -> None:
     nodes.request("PUT /described")
-    document = nodes.amberio("openapi").json
+    document = nodes.amberio("cluster", "openapi").json
     for path in ("cluster", "identity", "buckets", "buckets/{bucket}/usage", "audit", "nodes/{node}/diagnostics"):
         content = document["paths"][f"/_admin/v1/{path}"]["get"]["responses"]["200"]["content"]
         schema = content["application/json"]["schema"] | {"components": document["components"]}
@@ -226,7 +226,7 @@ def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Admi
 
 def test_nothing_that_leaves_the_cluster_has_a_secret(nodes: Administered, tmp_path: Path) -> None:
     user = nodes.user("discreet", ["s3:*"], ["*"])
-    nodes.json("support-bundle", tmp_path / "bundle.zip")
+    nodes.json("cluster", "support-bundle", tmp_path / "bundle.zip")
     nodes.json("backup", "config", tmp_path / "backup.json")
     with ZipFile(tmp_path / "bundle.zip") as bundle:
         assert b"serving" in bundle.read("n3/log.txt") and b"bind_addr" in bundle.read("n2/configuration.json")
@@ -251,7 +251,9 @@ def test_an_object_that_a_browser_might_run_is_served_in_a_sandbox(nodes: Admini
 def test_a_node_imports_no_command_and_no_template_engine() -> None:
     code = "import sys, impl.server.command_line as line; line.commands('start'); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    assert [name for name in modules if name.startswith(("impl.cli.", "jinja2", "botocore.session"))] == []
+    assert [name for name in modules if name.startswith(("impl.cli.", "jinja2", "botocore.session", "rich."))] == [
+        "impl.cli.program"
+    ]
 
 
 def test_the_shell_completes_commands(nodes: Administered, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -263,5 +265,5 @@ def test_the_shell_completes_commands(nodes: Administered, monkeypatch: pytest.M
 
 
 def test_the_table_of_audit_events_names_the_user_and_not_only_its_account(nodes: Administered) -> None:
-    nodes.amberio("groups", "create", "by-a-user", **nodes.user("erin", ["iam:CreateGroup"], ["*"]))
+    nodes.amberio("iam", "groups", "create", "by-a-user", **nodes.user("erin", ["iam:CreateGroup"], ["*"]))
     assert "user/erin" in nodes.amberio("audit", "list", "--search", "by-a-user").out

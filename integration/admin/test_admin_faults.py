@@ -65,13 +65,18 @@ def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Admi
     nodes.wait_for("degraded")
     nodes.json("limits", "set", "AKIABOB", "--requests", 0.001)
     assert [nodes.put("n1", f"missed/{key}").status for key in range(5)] == [201] * 5
-    for command in (["cluster", "status"], ["audit", "list"], ["heal"], ["support-bundle", tmp_path / "bundle.zip"]):
+    for command in (
+        ["cluster", "status"],
+        ["audit", "list"],
+        ["cluster", "heal"],
+        ["cluster", "support-bundle", tmp_path / "bundle.zip"],
+    ):
         ended = nodes.amberio(*command)
         assert ended.code == 1 and "n3" in ended.out + ended.err, ended
     assert nodes.amberio("verify").code == 2
     nodes.start("n3")
     nodes.wait_for("healthy")
-    assert nodes.json("heal")["n3"]["healed"] >= 5
+    assert nodes.json("cluster", "heal")["n3"]["healed"] >= 5
     wait_until(lambda: nodes.request("GET /", by="bob", at="n3").status == 503)
     nodes.json("limits", "remove", "AKIABOB")
 

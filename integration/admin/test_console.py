@@ -86,13 +86,13 @@ def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(conso
 
 
 def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Administered) -> None:
-    nodes.json("namespaces", "create", "lakehouse.sales.eu")
+    nodes.json("catalog", "namespaces", "create", "lakehouse.sales.eu")
     table = b'{"name": "orders", "schema": {"type": "struct", "fields": [{"id": 1, "name": "price", "type": "long"}]}}'
     assert nodes.request("POST /iceberg/v1/lakehouse/namespaces/sales%1Feu/tables", table).status == 200
     console.sign_in("shares")
     console.submit("Create share", Name="partners")
     console.sees("partners")
-    nodes.json("shares", "add", "partners", "eu.orders", "lakehouse.sales.eu.orders")
+    nodes.json("sharing", "shares", "add", "partners", "eu.orders", "lakehouse.sales.eu.orders")
     console.submit("Create recipient", Name="acme")
     console.sees("bearerToken")
     console.press("Close")
@@ -273,11 +273,11 @@ def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Co
     console.submit("Attach policy", Policy="ReadOnlyAccess")
     console.submit("Edit trust policy")
     console.inspect("role")
-    assert nodes.amberio("roles", "assume", "auditor", **dave).code == 0
+    assert nodes.amberio("iam", "roles", "assume", "auditor", **dave).code == 0
     console.press("Close")
     console.submit("Delete auditor")
-    assert nodes.amberio("roles", "assume", "auditor", **dave).code == 2
-    nodes.json("users", "delete", "dave", "--force")
+    assert nodes.amberio("iam", "roles", "assume", "auditor", **dave).code == 2
+    nodes.json("iam", "users", "delete", "dave", "--force")
 
 
 def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Administered) -> None:
@@ -289,7 +289,7 @@ def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console
     for opened, button, code in (((), "Suspend", 2), ((), "Resume", 0), (("acme",), "Disable", 2)):
         console.press(*opened)
         console.submit(button)
-        assert nodes.amberio("users", "list", key=key, secret=secret).code == code
+        assert nodes.amberio("iam", "users", "list", key=key, secret=secret).code == code
     console.press("Close")
     console.submit("Delete acme")
     console.sees("No tenants yet")

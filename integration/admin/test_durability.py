@@ -191,10 +191,10 @@ def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(no
     evicted(nodes, "plain/archived-lost", marker)
     for file in nodes.holding(ARCHIVE, marker):
         file.unlink()
-    assert nodes.amberio("heal").code == nodes.amberio("cluster", "status").code == 1
+    assert nodes.amberio("cluster", "heal").code == nodes.amberio("cluster", "status").code == 1
     assert nodes.report("plain/archived-again") == (0, set())
     nodes.request("DELETE /plain/archived-lost")
-    assert nodes.amberio("heal").code == 0
+    assert nodes.amberio("cluster", "heal").code == 0
     nodes.wait_for("healthy")
 
 
@@ -208,9 +208,9 @@ def test_nothing_is_claimed_of_an_archive_that_cannot_be_read(nodes: Everything)
 def test_no_backup_of_a_volume_is_built_on_one_that_cannot_be_restored(nodes: Everything) -> None:
     volume(nodes, "saved", b"1")
     for day in ("monday", "tuesday"):
-        nodes.json("snapshots", "create", f"saved@{day}")
-    nodes.json("snapshots", "backup", "saved@monday", "s3://plain/saved")
+        nodes.json("volumes", "snapshots", "create", f"saved@{day}")
+    nodes.json("volumes", "snapshots", "backup", "saved@monday", "s3://plain/saved")
     delta = nodes.client().list_objects_v2(Bucket="plain", Prefix="saved/")["Contents"][0]["Key"]
     nodes.request(f"DELETE /plain/{delta}")
-    ended = nodes.amberio("snapshots", "backup", "saved@tuesday", "s3://plain/saved", "--since", "monday")
+    ended = nodes.amberio("volumes", "snapshots", "backup", "saved@tuesday", "s3://plain/saved", "--since", "monday")
     assert ended.code == 2 and delta in ended.err

@@ -139,7 +139,7 @@ def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(
         nodes.restart(archive={}, more={"bodies": {"rs": {"k": 2, "m": 1}}})
         nodes.json("archive", "restore", "cold/restored")
         assert nodes.amberio("durability", "cold/restored", "--json").json["survives"]["nodes"] >= 1
-        wait_until(lambda: nodes.amberio("heal").code == 0)
+        wait_until(lambda: nodes.amberio("cluster", "heal").code == 0)
         shutil.rmtree(tmp_path / "archive")
         assert all(nodes.read(f"cold/{key}") == BODY + key.encode() for key in ("restored", "healed"))
 
@@ -150,7 +150,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
         s3 = nodes.client()
         for bucket in ("first", "second"):
             wait_until(lambda bucket=bucket: nodes.request(f"PUT /{bucket}").status == 200)  # type: ignore[misc]
-            nodes.json("tenants", "create", bucket)
+            nodes.json("iam", "tenants", "create", bucket)
             nodes.request(f"PUT /_/api/v1/buckets/{bucket}/owner", json.dumps({"owner": bucket}).encode())
             s3.put_object(Bucket=bucket, Key="k", Body=BODY, **SSE)
             at = {"Bucket": bucket, "Key": "upload"}
@@ -159,7 +159,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
 
         nodes.restart(logged=("second",), secrets=(NEW, OLD))
         assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
-        assert all("log.buckets hides" in nodes.amberio("tenants", "delete", name).err for name in uploads)
+        assert all("log.buckets hides" in nodes.amberio("iam", "tenants", "delete", name).err for name in uploads)
         assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
         wait_until(lambda: b"gc_passes_total 0" not in nodes.request("GET /_metrics").body)
 
@@ -170,7 +170,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
             assert nodes.read(f"{bucket}/k") == nodes.read(f"{bucket}/upload") == BODY
 
         nodes.restart(logged=(), secrets=("the newest master key", NEW))
-        for command, code in (("encryption rotate", 1), ("tenants delete first", 2), ("durability", 2)):
+        for command, code in (("encryption rotate", 1), ("iam tenants delete first", 2), ("durability", 2)):
             ended = nodes.amberio(*command.split())
             assert ended.code == code and "amberio log forget" in ended.out + ended.err
         nodes.json("log", "forget", "amberio-log")

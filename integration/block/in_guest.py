@@ -18,12 +18,12 @@ IDENTITY = "--hostnqn nqn.2026-12.org.example:guest --hostid 11111111-2222-4333-
 def built(nodes: BlockNodes, tmp_path_factory: pytest.TempPathFactory) -> Path:
     build(directory := tmp_path_factory.mktemp("guest"))
     nodes.do(f"volumes import linux {directory}/root")
-    nodes.do("snapshots create linux@installed")
+    nodes.do("volumes snapshots create linux@installed")
     return directory
 
 
 def test_a_guest_on_a_clone_loses_power_with_its_gateway_and_no_committed_row(nodes: BlockNodes, built: Path) -> None:
-    nodes.do("snapshots clone linux@installed database")
+    nodes.do("volumes snapshots clone linux@installed database")
     with booted(built, nodes.nbd("database")) as guest:
         guest.run("sqlite3 /srv/db 'pragma journal_mode=wal; create table rows(content)'")
         insert = "pragma synchronous=full; insert into rows values(randomblob(9000)); select 'row', count(*) from rows;"
@@ -47,7 +47,7 @@ def test_a_guest_on_a_clone_loses_power_with_its_gateway_and_no_committed_row(no
 def test_the_kernels_nvme_initiator_uses_every_command_and_goes_on_when_a_node_dies(
     nodes: BlockNodes, built: Path
 ) -> None:
-    nodes.do("snapshots clone linux@installed initiator")
+    nodes.do("volumes snapshots clone linux@installed initiator")
     nodes.do("volumes create shared 16M")
     portals = [f"-t tcp -a {HOST} -s {nodes.block_ports[node, 'nvme']} {IDENTITY}" for node in ("n1", "n2")]
     device = "/dev/nvme0n1"

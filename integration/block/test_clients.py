@@ -19,9 +19,9 @@ def test_libnbd_uses_every_command_and_both_kinds_of_block_status(nodes: BlockNo
     nodes.do("volumes create api 1T")
     job = ("/usr/bin/python3", "-I", Path(__file__).with_name("libnbd_job.py"), nodes.nbd("api"))
     run(*job, "write")
-    nodes.do("snapshots create api@earlier", "n2")
+    nodes.do("volumes snapshots create api@earlier", "n2")
     qemu_io(nodes.nbd("api"), "write 4k 4k", "discard 12k 4k")
-    nodes.do("snapshots create api@later", "n3")
+    nodes.do("volumes snapshots create api@later", "n3")
     run(*job, "compare")
     listed = json.loads(run("nbdinfo", "--list", "--json", nodes.nbd("", "n2")))["exports"]
     (export,) = (each for each in listed if each["export-name"] == "api")
@@ -40,7 +40,7 @@ def test_an_ext4_image_survives_its_gateway_and_is_whole_in_a_flattened_clone(
     nodes.kill("n1")
     try:
         for line in ("create ext4@made", "clone ext4@made copy", "delete ext4@made"):
-            nodes.do(f"snapshots {line}", "n2")
+            nodes.do(f"volumes snapshots {line}", "n2")
     finally:
         nodes.start("n1")
     assert nodes.do("volumes show ext4")["id"] == created["id"]
@@ -70,22 +70,25 @@ def test_images_and_incremental_backups_come_back_as_they_were(nodes: BlockNodes
     image = tmp_path / "image"
     image.write_bytes(os.urandom(MIB) + bytes(5 * MIB) + os.urandom(700))
     assert nodes.do(f"volumes import data {image}")["used_bytes"] == MIB + 1024
-    for line in ("buckets create backups", "snapshots create data@one", "volumes resize data 8M"):
+    for line in ("buckets create backups", "volumes snapshots create data@one", "volumes resize data 8M"):
         nodes.do(line)
     qemu_io(nodes.nbd("data"), "write 7M 8k", "discard 64k 64k")
-    nodes.do("snapshots create data@two")
-    increment = "snapshots backup data@two s3://backups/data --since one"
+    nodes.do("volumes snapshots create data@two")
+    increment = "volumes snapshots backup data@two s3://backups/data --since one"
     assert "a backup is missing" in nodes.amberio(increment).err
-    assert nodes.do("snapshots backup data@one s3://backups/data")["stored_bytes"] > MIB
+    assert nodes.do("volumes snapshots backup data@one s3://backups/data")["stored_bytes"] > MIB
     assert 8192 < nodes.do(increment)["stored_bytes"] < 9000
-    nodes.do("snapshots restore s3://backups/data/two restored", "n2")
-    nodes.do(f"snapshots export data@two {tmp_path}/two.qcow2 --format qcow2")
+    nodes.do("volumes snapshots restore s3://backups/data/two restored", "n2")
+    nodes.do(f"volumes snapshots export data@two {tmp_path}/two.qcow2 --format qcow2")
     nodes.do(f"volumes import imported {tmp_path}/two.qcow2 --format qcow2")
     for name in ("restored", "imported"):
         assert_identical(nodes.nbd("data@two"), nodes.nbd(f"{name}@live"))
-    nodes.do("snapshots rollback data@one")
+    nodes.do("volumes snapshots rollback data@one")
     assert_identical(image, nodes.nbd("data"))
-    assert "two" in nodes.amberio("snapshots list data").out and "snapshots" in nodes.amberio("volumes delete data").err
+    assert (
+        "two" in nodes.amberio("volumes snapshots list data").out
+        and "snapshots" in nodes.amberio("volumes delete data").err
+    )
 
 
 def test_limits_show_in_statistics_and_metrics(nodes: BlockNodes) -> None:
@@ -121,7 +124,7 @@ def test_qemu_is_redirected_to_the_holder_and_writes_an_image_by_iscsi(
     nodes.do("volumes attach lun n3")
     run("qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", image, nodes.iscsi("lun"))
     assert nodes.do("volumes stats lun")["n1"]["operations"] == {}
-    nodes.do("snapshots create lun@written")
+    nodes.do("volumes snapshots create lun@written")
     assert_identical(image, nodes.iscsi("lun:written", "n2"))
     assert nodes.stop("n3") == 0
     nodes.start("n3")

@@ -145,7 +145,7 @@ def test_heal_rebuilds_shards_that_are_missing(tmp_path: Path) -> None:
         nodes.wait_for("healthy")
         for file in nodes.files("shards", "n2"):
             file.unlink()
-        assert nodes.amberio("heal").code == 0
+        assert nodes.amberio("cluster", "heal").code == 0
         assert len(nodes.files("shards", "n2")) == 4
 
 

@@ -107,7 +107,7 @@ def test_what_a_joining_node_keeps_has_no_secrets_in_it(nodes: Joining) -> None:
     ("node", "secret", "texts"),
     [
         ("n4", SECRET, ["there is no node 'n4' in this cluster; its nodes are n1, n2, n3"]),
-        ("n3", "another-secret", ["does not let us in", "check that both sides have one cluster_secret"]),
+        ("n3", "another-secret", ["rejects the request", "check that both sides have one cluster_secret"]),
         ("n3", None, ["the environment has no AMBERIO_SECRET", "export it, or give --secret-file"]),
     ],
 )
@@ -144,7 +144,7 @@ def test_if_no_node_answers_the_error_lists_what_was_tried() -> None:
     (port,) = free_ports(1)
     ended = join(f"127.0.0.1:{port}", "n3", "--wait", "0")
     assert_refused(ended, f"no node of the cluster answers: 127.0.0.1:{port} does not answer", "Connection refused")
-    assert_refused(join("127.0.0.1", "n3"), "names no node; use cluster://host:port")
+    assert_refused(join("127.0.0.1", "n3"), "is not the address of a node; use cluster://host:port")
 
 
 def test_a_whole_cluster_starts_again_without_registry_and_without_each_other(tmp_path: Path) -> None:

@@ -85,7 +85,7 @@ def test_drain_and_undrain_are_seen_by_all(nodes: Nodes) -> None:
     done = drain(nodes, "drain", first)
     assert (done.returncode, done.stdout) == (
         0,
-        f"{first}: drains, and nothing is under way; it can be stopped, or undrained\n",
+        f"{first}: draining, with no request in progress; it can be stopped, or undrained\n",
     )
     health = nodes.ask(first, "GET", "/_/api/v1/healthz")
     assert health.status == 503 and "draining" in health.json["error"]["message"]

@@ -40,7 +40,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
 
         assert "2 nodes cannot hold 3 replicas" in str(nodes.amberio("members", "remove", "n3"))
         assert "writes need every replica" in str(nodes.amberio("members", "factor", 2, "--dry-run"))
-        assert "is no weight" in str(nodes.amberio("members", "set", "n3", "--weight", "nan"))
+        assert "is not a weight" in str(nodes.amberio("members", "set", "n3", "--weight", "nan"))
         replace = ("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         plan = nodes.json(*replace, "--dry-run")
         assert (plan["gains"], plan["losses"], nodes.json("members", "status")["epoch"]) == ({"n4": 32}, {"n3": 32}, 0)
@@ -83,16 +83,16 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         assert {each["path"]: each["missing"] for each in counted["examples"]}["kept/1"] == ["n6"]
         assert_moved(nodes.ask("n4", "GET", "/_metrics").body, metrics.OBJECTS_SHORT)
         next(nodes.disk("n5").rglob(hashlib.sha256(BODIES["kept/2"]).hexdigest())).unlink()
-        assert nodes.amberio("heal", "--no-verify", at="n5").code == 0, "the ballots agree"
+        assert nodes.amberio("cluster", "heal", "--no-verify", at="n5").code == 0, "the ballots agree"
         assert nodes.amberio("durability", "kept/2", at="n5").code == 1
-        assert nodes.amberio("heal", at="n5").code == 0
+        assert nodes.amberio("cluster", "heal", at="n5").code == 0
         assert nodes.amberio("durability", at="n5").code == 0
 
         for node in ("n4", "n5", "n6"):
             next(nodes.disk(node).rglob(hashlib.sha256(BODIES["kept/0"]).hexdigest())).unlink()
-        in_vain = nodes.amberio("heal", at="n5")
+        in_vain = nodes.amberio("cluster", "heal", at="n5")
         assert (in_vain.code, "still lack a verified copy" in str(in_vain)) == (1, True)
-        assert nodes.amberio("heal", "--json", at="n5").json.keys() == {"n4", "n5", "n6"}
+        assert nodes.amberio("cluster", "heal", "--json", at="n5").json.keys() == {"n4", "n5", "n6"}
 
 
 def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_node(tmp_path: Path) -> None:

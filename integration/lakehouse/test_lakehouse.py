@@ -50,10 +50,10 @@ def lake(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lake]:
         lake.wait_for("healthy")
         lake.request("PUT /lake", by="alice")
         lake.job("fill", names=["orders", "small", "renamed"])
-        lake.do("warehouses storage-key lake")
-        lake.do("shares create partners")
-        lake.do("shares add partners db.orders lake.db.orders --history")
-        lake.do("shares add partners db.delta s3://lake/delta --history")
+        lake.do("catalog warehouses storage-key lake")
+        lake.do("sharing shares create partners")
+        lake.do("sharing shares add partners db.orders lake.db.orders --history")
+        lake.do("sharing shares add partners db.delta s3://lake/delta --history")
         yield lake
 
 
@@ -78,19 +78,21 @@ def test_duckdb_creates_and_changes_a_table_whose_deleted_rows_nobody_is_shown(l
         *(f"INSERT INTO lake.db.duck VALUES ({n})" for n in (7, 8)),
     ]
     assert lake.job("duck", statements=[*statements, "SELECT sum(id) FROM lake.db.duck"]) == [[28]]
-    assert lake.do("tables maintain lake.db.duck --compact 1M --expire 0s --orphans 0s")["compacted-files"] == 2
-    lake.do("warehouses bind lake.db TableWriter bob --table duck")
+    assert lake.do("catalog tables maintain lake.db.duck --compact 1M --expire 0s --orphans 0s")["compacted-files"] == 2
+    lake.do("catalog warehouses bind lake.db TableWriter bob --table duck")
     assert lake.reads("duck", "bob", lake.table("orders")["metadata-location"]) == [{"id": [2, 5, 6, 7, 8]}, ["write"]]
-    lake.do("shares create wrong")
-    profile = lake.do("recipients create misled --share wrong")
+    lake.do("sharing shares create wrong")
+    profile = lake.do("sharing recipients create misled --share wrong")
     for name in ("duck", "renamed"):
-        lake.do(f"shares add wrong db.{name} lake.db.{name}")
+        lake.do(f"sharing shares add wrong db.{name} lake.db.{name}")
         assert query(profile, name, "wrong") == 400
 
 
 def test_a_filtered_reader_gets_a_copy_and_no_way_to_the_tables_own_files(lake: Lake) -> None:
-    lake.do("warehouses bind lake.db NamespaceOwner bob --table orders")
-    made = lake.do("""tables filter lake.db.orders bob --hide email --rows "region = 'EU' AND email != '3@secret'" """)
+    lake.do("catalog warehouses bind lake.db NamespaceOwner bob --table orders")
+    made = lake.do(
+        """catalog tables filter lake.db.orders bob --hide email --rows "region = 'EU' AND email != '3@secret'" """
+    )
     data = lake.request(f"POST {TABLES}/orders/plan", b"{}").json["file-scan-tasks"][0]["data-file"]["file-path"]
     assert lake.reads("orders", "bob", data, lake.table("orders")["metadata-location"]) == [
         {"id": [5], "region": ["EU"]},
@@ -99,8 +101,8 @@ def test_a_filtered_reader_gets_a_copy_and_no_way_to_the_tables_own_files(lake: 
     assert b"email" not in lake.request(f"GET {TABLES}/orders", by="bob").body
     for line in (f"POST {TABLES}/orders", f"DELETE {TABLES}/orders/data-filters/{made['id']}", f"GET {data[4:]}"):
         assert lake.request(line, b"", by="bob").status == 403
-    assert lake.do(f"tables filters lake.db.orders --remove {made['id']}") == []
-    assert lake.do("warehouses simulate lake.db bob UpdateTable --table orders")["decision"] == "allowed"
+    assert lake.do(f"catalog tables filters lake.db.orders --remove {made['id']}") == []
+    assert lake.do("catalog warehouses simulate lake.db bob UpdateTable --table orders")["decision"] == "allowed"
 
 
 def test_a_signature_for_one_table_does_not_copy_from_another(lake: Lake) -> None:
@@ -115,30 +117,30 @@ def test_a_signature_for_one_table_does_not_copy_from_another(lake: Lake) -> Non
 def test_maintenance_leaves_the_same_rows_in_one_file_for_each_partition(lake: Lake) -> None:
     hostile = {"action": "set-properties", "updates": {"write.py-location-provider.impl": "os.abort"}}
     assert lake.request(f"POST {TABLES}/small", json.dumps({"updates": [hostile]}).encode()).status == 200
-    done = lake.do("tables maintain lake.db.small --compact 1M --expire 0s --orphans 1h")
+    done = lake.do("catalog tables maintain lake.db.small --compact 1M --expire 0s --orphans 1h")
     assert [done[each] for each in ("compacted-files", "expired-snapshots", "removed-orphans", "rows")] == [5, 4, 0, 5]
-    lake.do("tables maintain lake.db.small --orphans 0s")
+    lake.do("catalog tables maintain lake.db.small --orphans 0s")
     assert lake.request("GET /lake?prefix=db/small/").body.count(b".parquet<") == 2
     assert lake.job("duck", statements=["SELECT id FROM lake.db.small WHERE region = 'EU' ORDER BY id"]) == [[3], [5]]
-    lake.do("tables delete lake.db.small --purge")
+    lake.do("catalog tables delete lake.db.small --purge")
     assert b"<Key>" not in lake.request("GET /lake?prefix=db/small/").body
 
 
 def test_the_commands_show_people_what_they_have_set(lake: Lake) -> None:
     for line, text in {
-        """namespaces create 'lake."x.y"' a=b""": "created",
-        "namespaces list lake": "x.y",
-        """namespaces limits 'lake."x.y"' --tables 17""": "17",
-        """namespaces delete 'lake."x.y"'""": "deleted",
-        "namespaces delete lake.db": "NamespaceNotEmptyException",
-        "warehouses tags lake.db class=open": "open",
-        "warehouses policy lake": "no policy",
-        "tables list lake.db": "orders",
-        "tables show lake.db.orders": "append",
-        "tables maintain lake.db.orders --expire 5d --every 1d": "86400",
-        "tables unschedule lake.db.orders": "no schedule",
-        "shares list": "s3://lake/delta",
-        "recipients list": "EXPIRES",
+        """catalog namespaces create 'lake."x.y"' a=b""": "created",
+        "catalog namespaces list lake": "x.y",
+        """catalog namespaces limits 'lake."x.y"' --tables 17""": "17",
+        """catalog namespaces delete 'lake."x.y"'""": "deleted",
+        "catalog namespaces delete lake.db": "NamespaceNotEmptyException",
+        "catalog warehouses tags lake.db class=open": "open",
+        "catalog warehouses policy lake": "no policy",
+        "catalog tables list lake.db": "orders",
+        "catalog tables show lake.db.orders": "append",
+        "catalog tables maintain lake.db.orders --expire 5d --every 1d": "86400",
+        "catalog tables unschedule lake.db.orders": "no schedule",
+        "sharing shares list": "s3://lake/delta",
+        "sharing recipients list": "EXPIRES",
     }.items():
         ended = lake.amberio(*shlex.split(line))
         assert text in ended.out + ended.err, (line, ended)
@@ -146,7 +148,7 @@ def test_the_commands_show_people_what_they_have_set(lake: Lake) -> None:
 
 def test_the_official_client_reads_iceberg_and_delta_tables_alike(lake: Lake) -> None:
     """It needs the protocol's field names, the version header, Spark's schema, and URLs of Parquet files."""
-    profile = lake.do("recipients create acme --share partners")
+    profile = lake.do("sharing recipients create acme --share partners")
     seen = engine("lakehouse.receive", "lakehouse", profile=profile, names=["orders", "delta"])
     assert seen.pop("tables") == ["delta", "orders"]
     wanted = {"rows": ROWS, "version": 4, "first": [1, 2], "by time": IDS, "limited": 2, "hinted": [5, 6]}
@@ -157,7 +159,7 @@ def test_the_official_client_reads_iceberg_and_delta_tables_alike(lake: Lake) ->
 
 @pytest.mark.parametrize("table", ["orders", "delta"])
 def test_hints_times_and_pages_select_files(lake: Lake, table: str) -> None:
-    profile = lake.do(f"recipients create of-{table} --share partners")
+    profile = lake.do(f"sharing recipients create of-{table} --share partners")
     second = datetime.fromtimestamp(query(profile, table, version=2)[0]["file"]["timestamp"] / 1000, UTC).isoformat()
     asked = [{"limitHint": 1}, {"predicateHints": ["region = 'EU'"], "limitHint": 1}, {"timestamp": second}]
     assert [len(query(profile, table, **each)) for each in (*asked, {"startingVersion": 3})] == [1, 2, 4, 3]
@@ -169,18 +171,18 @@ def test_hints_times_and_pages_select_files(lake: Lake, table: str) -> None:
 @pytest.mark.parametrize(
     ("name", "ending", "status"),
     [
-        ("a", "recipients rotate a --grace 1h", 200),
-        ("b", "recipients rotate b", 401),
-        ("c", "recipients delete c", 401),
-        ("d", "recipients update d --network 192.0.2.0/24", 403),
-        ("e", "shares remove e db.t", 404),
-        ("f", "shares delete f; shares create f; shares add f db.t lake.db.orders", 404),
+        ("a", "sharing recipients rotate a --grace 1h", 200),
+        ("b", "sharing recipients rotate b", 401),
+        ("c", "sharing recipients delete c", 401),
+        ("d", "sharing recipients update d --network 192.0.2.0/24", 403),
+        ("e", "sharing shares remove e db.t", 404),
+        ("f", "sharing shares delete f; sharing shares create f; sharing shares add f db.t lake.db.orders", 404),
     ],
 )
 def test_a_url_lasts_only_as_long_as_the_right_to_query(lake: Lake, name: str, ending: str, status: int) -> None:
     assert lake.request("POST /_admin/delta-sharing/shares", json.dumps({"name": name}).encode()).status == 200
-    lake.do(f"shares add {name} db.t lake.db.orders")
-    profile = lake.do(f"recipients create {name} --share {name} --network 127.0.0.0/8 --lifetime 10m")
+    lake.do(f"sharing shares add {name} db.t lake.db.orders")
+    profile = lake.do(f"sharing recipients create {name} --share {name} --network 127.0.0.0/8 --lifetime 10m")
     file = query(profile, "t", name)[0]["file"]
     assert file["expirationTimestamp"] == datetime.fromisoformat(profile["expirationTime"]).timestamp() * 1000
     assert (query(profile, "t", name, version=1), query(profile, "orders")) == (403, 404)
@@ -193,15 +195,15 @@ def test_a_url_lasts_only_as_long_as_the_right_to_query(lake: Lake, name: str, e
 
 
 def test_neither_an_expired_token_nor_a_log_that_points_outside_its_table_gets_a_url(lake: Lake) -> None:
-    assert query(lake.do("recipients create late --share partners --lifetime 0s"), "orders") == 401
+    assert query(lake.do("sharing recipients create late --share partners --lifetime 0s"), "orders") == 401
     first = f"_delta_log/{0:020}.json"
     add = {"add": {"path": lake.table("orders")["metadata-location"], "partitionValues": {}, "size": 1}}
     lake.request(
         f"PUT /lake/evil/{first}", lake.request(f"GET /lake/delta/{first}").body + f"\n{json.dumps(add)}".encode()
     )
-    lake.do("shares create evil")
-    lake.do("shares add evil db.t s3://lake/evil")
-    assert query(lake.do("recipients create evil --share evil"), "t", "evil") == 403
+    lake.do("sharing shares create evil")
+    lake.do("sharing shares add evil db.t s3://lake/evil")
+    assert query(lake.do("sharing recipients create evil --share evil"), "t", "evil") == 403
 
 
 def test_eight_processes_append_each_row_once_without_a_conflict_while_a_node_is_killed(lake: Lake) -> None:
@@ -214,4 +216,4 @@ def test_eight_processes_append_each_row_once_without_a_conflict_while_a_node_is
         racing.result()
     lake.start("n2")
     assert lake.job("duck", statements=["SELECT list(n ORDER BY n) FROM lake.db.race"]) == [[list(range(32))]]
-    assert lake.do("tables maintain lake.db.race")["rows"] == 32
+    assert lake.do("catalog tables maintain lake.db.race")["rows"] == 32

@@ -17,10 +17,10 @@ import typer
 
 import checker.cli.main
 import tracegen.cli.main
+from impl.cli.program import PROGRAM
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
-from impl.server.program import PROGRAM
 from integration.project.test_documents import DOCUMENTS, ROOT
 from integration.support.clone import Clone
 

@@ -72,7 +72,7 @@ def test_a_rule_removes_what_explain_said_it_would(nodes: S3Nodes, s3: Any, buck
         s3.put_object(Bucket=bucket, Key=key)
     subscribe(s3, bucket, "hook")
     set_rule(s3, bucket, Status="Disabled", Expiration={"Days": 1})
-    command = ("lifecycle", "explain", bucket, "--disabled", "--in-days", 2, "--json")
+    command = ("buckets", "lifecycle", bucket, "--disabled", "--in-days", 2, "--json")
     own, other = (amberio(nodes.ports["n1"], *command, key=key, secret=secret) for key, secret in KEYS.items())
     assert [(step["key"], step["action"]) for step in own.json["steps"]] == [("old", "expire")] and other.code == 2
     set_rule(s3, bucket, Expiration={"Days": 1})

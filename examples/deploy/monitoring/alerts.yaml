@@ -25,7 +25,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found objects with too few verified copies."
-          description: Start or replace the nodes that are down, and run `amberio heal`, which counts again.
+          description: Start or replace the nodes that are down, and run `amberio cluster heal`, which counts again.
 
       - alert: AmberioStripesDamaged
         expr: amberio_stripes_damaged > 0

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from impl.api.http.exchange import error_response, json_response
 from impl.api.s3.wire.text import xml_text
+from impl.cli.program import warn
 from impl.errors import NeverWritten
 from impl.host.printable import printable, printable_json
-from impl.server.program import complain
 
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"
 """Clears the screen, overwrites its line, colours (by a C1 character), reverses the text, forges a line."""
@@ -52,7 +52,7 @@ def test_every_printed_value_is_printable_and_json_keeps_it(text: str) -> None:
 
 
 def test_an_error_is_shown_escaped_at_the_terminal_and_to_clients(capsys: pytest.CaptureFixture[str]) -> None:
-    complain(HOSTILE)
+    warn(*HOSTILE.split("\n"))
     first, second, _ = capsys.readouterr().err.split("\n")
     assert first.isprintable() and (first[:11], second) == ("amberio: a\\", "amberio: g")
     answered = error_response(NeverWritten(f"there is no {HOSTILE}"), "1")

@@ -59,7 +59,7 @@ class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
     """A request that changed something, may have (`status` 5xx), or was denied.
 
     `principal` is "" unless the sender was authenticated; `access_key_id` is then only the key that it claimed.
-    `details` are those arguments that hold no secret. `denial` is the reference for `amberio access explain`.
+    `details` are those arguments that hold no secret. `denial` is the reference for `amberio iam explain`.
     """
 
     time_ms: int

@@ -145,7 +145,9 @@ class Catalog:
         """One snapshot. Raises NeverWritten."""
         found = (await self.snapshots(volume)).get(name)
         if found is None:
-            raise NeverWritten(f"{volume.name} has no snapshot {name[:80]!r}; `amberio snapshots list` shows all")
+            raise NeverWritten(
+                f"{volume.name} has no snapshot {name[:80]!r}; `amberio volumes snapshots list` shows all"
+            )
         return found
 
     async def store_snapshots(self, volume: Volume, snapshots: dict[str, Snapshot]) -> str:

@@ -8,7 +8,7 @@ const RECENT_MAX = 20;
 
 const ownerOf = ({ UserName, Tenant }) => (Tenant ? ["--tenant", Tenant] : [UserName]);
 
-/** The arguments of `amberio` for those actions of IAM that it has a command for. */
+/** The arguments of `amberio iam` for those actions of IAM that it has a command for. */
 const AMBERIO = {
   ListUsers: () => ["users", "list"],
   CreateUser: ({ UserName }) => ["users", "create", UserName],
@@ -37,7 +37,7 @@ const AMBERIO = {
   DetachGroupPolicy: ({ PolicyArn, GroupName }) => ["policies", "detach", shortName(PolicyArn), "--group", GroupName],
   AttachRolePolicy: ({ PolicyArn, RoleName }) => ["policies", "attach", shortName(PolicyArn), "--role", RoleName],
   DetachRolePolicy: ({ PolicyArn, RoleName }) => ["policies", "detach", shortName(PolicyArn), "--role", RoleName],
-  DecodeAuthorizationMessage: ({ EncodedMessage }) => ["access", "explain", EncodedMessage],
+  DecodeAuthorizationMessage: ({ EncodedMessage }) => ["explain", EncodedMessage],
 };
 
 /** This page's last requests that a command can stand for, oldest first. */
@@ -83,7 +83,7 @@ export function iam(action, parameters = {}, service = "iam") {
     headers: { accept: "application/json", "content-type": "application/x-www-form-urlencoded" },
     body: queryText({ Action: action, Version: version, ...Object.fromEntries(form) }),
     aws: isExtension ? undefined : [service, dashed(action), ...options],
-    amberio: AMBERIO[action]?.(parameters),
+    amberio: AMBERIO[action] && ["iam", ...AMBERIO[action](parameters)],
   };
 }
 

@@ -87,7 +87,7 @@ async function add(bucket, done) {
 
 function preview(bucket) {
   const request = ({ in_days }, after = undefined) => {
-    const command = ["lifecycle", "explain", bucket, "--disabled", "--in-days", in_days];
+    const command = ["buckets", "lifecycle", bucket, "--disabled", "--in-days", in_days];
     return admin("GET", `/buckets/${bucket}/lifecycle`, { in_days, disabled: true, after }, command);
   };
   const run = async (values) => {
@@ -117,7 +117,7 @@ function showSteps({ steps, isComplete }) {
     step.held_by ? badge(`held: ${step.held_by}`) : badge(step.action.replace("_", " "), "warn"),
   ]);
   show(`${isComplete ? "" : "At least "}${counted(steps.length, "step")} due`, [
-    !isComplete && h("p.notice.warn", "This covers only the first keys. For all, use amberio lifecycle explain."),
+    !isComplete && h("p.notice.warn", "This covers only the first keys. For all, use amberio buckets lifecycle."),
     rowList(rows),
   ]);
 }

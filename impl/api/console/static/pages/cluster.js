@@ -197,7 +197,7 @@ function heal() {
     title: "Heal now",
     text: "Each node fetches what other replicas have and it lacks, without waiting for its schedule.",
     verb: "Heal",
-    request: () => onEach("heal", ["heal"]),
+    request: () => onEach("heal", ["cluster", "heal"]),
     done: () => toast("Healing has started"),
   });
 }

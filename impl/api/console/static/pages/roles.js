@@ -57,7 +57,7 @@ function open(RoleName) {
       facts({ ARN: role.Arn, "Longest session": counted(role.MaxSessionDuration / 3600, "hour") }),
       await policiesSection("Role", RoleName, done),
       section("Who may assume it", { "Edit trust policy": edit }, h("pre", JSON.stringify(trust, null, 2))),
-      h("div", "A trusted caller gets credentials with:", copyable(`amberio roles assume ${RoleName}`)),
+      h("div", "A trusted caller gets credentials with:", copyable(`amberio iam roles assume ${RoleName}`)),
     ];
   });
 }

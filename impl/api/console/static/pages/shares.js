@@ -5,7 +5,8 @@ import { $, button, copyable, fillTable, h, iconButton } from "../dom.js";
 import { moment } from "../format.js";
 import { admin, send } from "../requests.js";
 
-const sharing = (method, path, fields, amberio) => admin(method, `/delta-sharing/${path}`, fields, amberio);
+const sharing = (method, path, fields, amberio) =>
+  admin(method, `/delta-sharing/${path}`, fields, ["sharing", ...amberio]);
 const listed = (kind) => send(sharing("GET", kind, {}, [kind, "list"]));
 
 export async function start() {

@@ -29,7 +29,7 @@ async function warehouses() {
 }
 
 async function members() {
-  const amberio = ["namespaces", "list", levels.join(".")];
+  const amberio = ["catalog", "namespaces", "list", levels.join(".")];
   const { namespaces } = await catalog("GET", "", { query: { parent: joined }, amberio });
   const found = namespaces.map((each) => ({ kind: "namespace", name: each.at(-1) }));
   for (const kind of joined ? ["table", "view"] : []) {

@@ -8,8 +8,9 @@ from urllib.parse import urlencode
 import msgspec
 import typer
 
+from impl.cli.http import CommandError
 from impl.cli.output import table
-from impl.cli.session import CommandError, Session
+from impl.cli.session import Session
 
 Tenant = Annotated[str | None, typer.Option(metavar="NAME", help="Act in this tenant's account; for operators.")]
 Force = Annotated[bool, typer.Option("--force", help="First remove all that belongs to it.")]
@@ -54,7 +55,7 @@ class Iam:
     def policy_arn(self, name: str) -> str:
         """The ARN of a managed policy that is given by name or ARN."""
         if (arn := name if name.startswith("arn:") else self.policy_arns().get(name)) is None:
-            raise CommandError(f"there is no policy {name!r}; `amberio policies list` shows all")
+            raise CommandError(f"there is no policy {name!r}; `amberio iam policies list` shows all")
         return arn
 
     def policies_of(self, kind: str, name: str) -> dict[str, list[str]]:

@@ -1,19 +1,19 @@
-"""`amberio shares` and `amberio recipients`: the provider's side of Delta Sharing."""
+"""`amberio sharing`: the provider's side of Delta Sharing."""
 
 from typing import Annotated, Final
 
 import typer
 
-from impl.cli.declaring import command, group
-from impl.cli.lakehouse.catalog import levels_of
+from impl.cli.catalog import levels_of
+from impl.cli.declaring import command, group, parse_duration, subgroup
 from impl.cli.output import moment, print_json, table
 from impl.cli.session import Session
-from impl.cli.values import parse_duration
 
 SHARES: Final = "/delta-sharing/shares"
 RECIPIENTS: Final = "/delta-sharing/recipients"
-app = group("Delta Sharing: sets of tables that recipients may read.")
-recipients_app = group("Delta Sharing: who may read shares, with which token.")
+app = group("Delta Sharing: shares and their recipients.")
+shares_app = subgroup(app, "shares", "Sets of tables that recipients may read.")
+recipients_app = subgroup(app, "recipients", "Who may read shares, with which token.")
 
 SharedName = Annotated[str, typer.Argument(metavar="SCHEMA.TABLE")]
 Shares = Annotated[list[str] | None, typer.Option("--share", help="May be repeated.")]
@@ -21,7 +21,7 @@ Networks = Annotated[list[str] | None, typer.Option("--network", metavar="CIDR",
 Lifetime = Annotated[str, typer.Option(metavar="DURATION", help="How long the token lasts.")]
 
 
-@command(app, "shares list", name="list")
+@command(shares_app, "sharing shares list")
 def list_shares(session: Session) -> None:
     """List the shares and their tables."""
     found, fields = session.admin("GET", SHARES), ("schema", "name", "source", "history")
@@ -29,19 +29,23 @@ def list_shares(session: Session) -> None:
     session.show(found, table(("share", *fields), rows))
 
 
-@command(app, "shares create partners", name="create")
+@command(shares_app, "sharing shares create partners")
 def create_share(session: Session, name: str) -> None:
     """Create an empty share."""
     session.show(session.admin("POST", SHARES, name=name), f"created {name}")
 
 
-@command(app, "shares delete partners", name="delete")
+@command(shares_app, "sharing shares delete partners")
 def delete_share(session: Session, name: str) -> None:
     """Delete a share, but not its tables."""
     session.show(session.admin("DELETE", f"{SHARES}/{name}"), f"deleted {name}")
 
 
-@command(app, "shares add partners sales.orders lake.sales.orders", "shares add partners web.clicks s3://lake/clicks")
+@command(
+    shares_app,
+    "sharing shares add partners sales.orders lake.sales.orders",
+    "sharing shares add partners web.clicks s3://lake/clicks",
+)
 def add(
     session: Session,
     share: str,
@@ -55,14 +59,14 @@ def add(
     session.show(done, f"{source} is shared as {share}.{name}")
 
 
-@command(app, "shares remove partners sales.orders")
+@command(shares_app, "sharing shares remove partners sales.orders")
 def remove(session: Session, share: str, name: SharedName) -> None:
     """Stop sharing a table."""
     schema, _, shown = name.partition(".")
     session.show(session.admin("DELETE", f"{SHARES}/{share}/schemas/{schema}/tables/{shown}"), f"removed {name}")
 
 
-@command(recipients_app, "recipients list", name="list")
+@command(recipients_app, "sharing recipients list")
 def list_recipients(session: Session) -> None:
     """List the recipients."""
     found = session.admin("GET", RECIPIENTS)
@@ -73,7 +77,7 @@ def list_recipients(session: Session) -> None:
     session.show(found, table(("recipient", "shares", "networks", "expires"), rows))
 
 
-@command(recipients_app, "recipients create acme --share partners --lifetime 30d")
+@command(recipients_app, "sharing recipients create acme --share partners --lifetime 30d")
 def create(
     session: Session, name: str, shares: Shares = None, networks: Networks = None, lifetime: Lifetime = "90d"
 ) -> None:
@@ -82,13 +86,13 @@ def create(
     print_json(session.admin("POST", RECIPIENTS, name=name, shares=shares, networks=networks, lifetime_s=lifetime_s))
 
 
-@command(recipients_app, "recipients update acme --share partners --network 192.0.2.0/24")
+@command(recipients_app, "sharing recipients update acme --share partners --network 192.0.2.0/24")
 def update(session: Session, name: str, shares: Shares = None, networks: Networks = None) -> None:
     """Replace a recipient's shares, its networks, or both."""
     session.show(session.admin("PUT", f"{RECIPIENTS}/{name}", shares=shares, networks=networks), f"updated {name}")
 
 
-@command(recipients_app, "recipients rotate acme --grace 2d")
+@command(recipients_app, "sharing recipients rotate acme --grace 2d")
 def rotate(
     session: Session,
     name: str,
@@ -100,7 +104,7 @@ def rotate(
     print_json(session.admin("POST", f"{RECIPIENTS}/{name}/rotate", **times))
 
 
-@command(recipients_app, "recipients delete acme")
+@command(recipients_app, "sharing recipients delete acme")
 def delete(session: Session, name: str) -> None:
     """Delete a recipient. Its token and its URLs stop working at once."""
     session.show(session.admin("DELETE", f"{RECIPIENTS}/{name}"), f"deleted {name}")

@@ -13,8 +13,9 @@ from typing import Any, BinaryIO
 
 import msgspec
 
+from impl.cli.http import CommandError
 from impl.cli.output import size
-from impl.cli.session import CommandError, Session
+from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.services.volumes.deltas import CONTENT_BYTES_MAX, Delta, Piece
 from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES

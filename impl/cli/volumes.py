@@ -1,4 +1,4 @@
-"""`amberio volumes`."""
+"""`amberio volumes`: block volumes and their snapshots."""
 
 import os
 from pathlib import Path
@@ -6,18 +6,18 @@ from typing import Annotated, Any
 
 import typer
 
-from impl.cli.block.transfer import Format, pieces_of, read_image, upload
-from impl.cli.declaring import command, group
-from impl.cli.output import size, table
-from impl.cli.session import CommandError, Session
-from impl.cli.values import parse_size
+from impl.cli.declaring import command, group, parse_size, subgroup
+from impl.cli.http import CommandError
+from impl.cli.output import moment, size, table
+from impl.cli.session import Session
+from impl.cli.volume_transfer import Backups, Format, download, pieces_of, read_image, upload, write_image
 from impl.host.progress import progress
 
 Name = Annotated[str, typer.Argument(help="The volume's name.")]
 Size = Annotated[int, typer.Argument(parser=parse_size, metavar="SIZE", help="Bytes, or with a unit: 10G.")]
 ImageFormat = Annotated[Format, typer.Option("--format", help="qcow2 needs qemu-img.")]
 
-app = group("Block volumes: create, grow, limit, import, and move them between nodes.")
+app = group("Block volumes and their snapshots.")
 
 
 def show_volumes(session: Session, result: Any) -> None:
@@ -42,7 +42,7 @@ def _notes(volume: Any) -> str:
     return ", ".join(filter(None, notes))
 
 
-@command(app, "volumes list", name="list")
+@command(app, "volumes list")
 def list_volumes(session: Session) -> None:
     """Show all volumes. The bytes in use are as of the last checkpoint, and include shared ones."""
     show_volumes(session, session.admin("GET", "/volumes"))
@@ -60,7 +60,7 @@ def create(session: Session, volume: Name, size_bytes: Size) -> None:
     show_volumes(session, session.admin("PUT", f"/volumes/{volume}", size_bytes=size_bytes))
 
 
-@command(app, "volumes import debian debian.qcow2 --format qcow2", name="import")
+@command(app, "volumes import debian debian.qcow2 --format qcow2")
 def import_image(
     session: Session,
     volume: Name,
@@ -114,7 +114,7 @@ def allow(
     show_volumes(session, session.admin("POST", f"/volumes/{volume}", hosts=hosts or []))
 
 
-@command(app, "volumes set data --write-through", name="set")
+@command(app, "volumes set data --write-through")
 def set_options(
     session: Session,
     volume: Name,
@@ -179,3 +179,92 @@ def collect(session: Session) -> None:
     with progress("collecting"):
         result = session.admin("DELETE", "/volume-garbage")
     session.show(result, f"deleted {size(result['size_bytes'])} in {result['registers']} objects")
+
+
+Snapshot = Annotated[str, typer.Argument(metavar="VOLUME@SNAPSHOT", help="The snapshot.")]
+NewName = Annotated[str, typer.Argument(help="The name of the new volume.")]
+Store = Annotated[
+    str | None, typer.Option(metavar="NAME", help="The AWS profile of another S3 store, with its endpoint_url.")
+]
+
+snapshots_app = subgroup(app, "snapshots", "Snapshots of volumes: take, clone, roll back to, export and back up.")
+
+
+def _path(snapshot: str, other: str | None = None) -> str:
+    """The path of a snapshot in the admin API, or that of another one of the same volume."""
+    volume, _, name = snapshot.partition("@")
+    if not volume or not name:
+        raise CommandError(f"the snapshot is {snapshot!r}; use VOLUME@SNAPSHOT, such as data@monday")
+    return f"/volumes/{volume}/snapshots/{other or name}"
+
+
+@command(snapshots_app, "volumes snapshots list data")
+def list_snapshots(session: Session, volume: Name) -> None:
+    """Show the snapshots of a volume, oldest first."""
+    found = session.admin("GET", f"/volumes/{volume}/snapshots")
+    rows = [(of["name"], moment(of["created_ms"]), size(of["size_bytes"]), size(of["used_bytes"])) for of in found]
+    session.show(found, table(("snapshot", "created", "size", "used"), rows))
+
+
+@command(snapshots_app, "volumes snapshots create data@monday")
+def create_snapshot(session: Session, snapshot: Snapshot) -> None:
+    """Keep a volume as a loss of power would leave it now. Its clients do not wait for this."""
+    session.show(session.admin("PUT", _path(snapshot)), f"created {snapshot}")
+
+
+@command(snapshots_app, "volumes snapshots delete data@monday")
+def delete_snapshot(session: Session, snapshot: Snapshot) -> None:
+    """Delete a snapshot. Its clones stay as they are."""
+    session.show(session.admin("DELETE", _path(snapshot)), f"deleted {snapshot}")
+
+
+@command(snapshots_app, "volumes snapshots clone debian@installed web1")
+def clone_snapshot(session: Session, snapshot: Snapshot, name: NewName) -> None:
+    """Create a volume that starts as a snapshot, and shares its bytes until they are overwritten."""
+    show_volumes(session, session.admin("POST", f"{_path(snapshot)}/clone", name=name))
+
+
+@command(snapshots_app, "volumes snapshots rollback data@monday")
+def rollback_snapshot(session: Session, snapshot: Snapshot) -> None:
+    """Replace the content of a volume that is not in use with that of a snapshot. All snapshots stay."""
+    show_volumes(session, session.admin("POST", f"{_path(snapshot)}/rollback"))
+
+
+@command(snapshots_app, "volumes snapshots export data@monday monday.qcow2 --format qcow2")
+def export_snapshot(
+    session: Session,
+    snapshot: Snapshot,
+    file: Annotated[Path, typer.Argument(help="The image to write.")],
+    kind: ImageFormat = Format.RAW,
+) -> None:
+    """Write a snapshot to a sparse image file."""
+    found = session.admin("GET", _path(snapshot))
+    write_image(file, kind, found["size_bytes"], download(session, _path(snapshot)))
+    session.show(found, f"wrote {size(found['used_bytes'])} to {file}")
+
+
+@command(snapshots_app, "volumes snapshots backup data@tuesday s3://backups/data --since monday")
+def backup_snapshot(
+    session: Session,
+    snapshot: Snapshot,
+    url: Annotated[str, typer.Argument(help="s3://BUCKET/PREFIX, the same for all backups of the volume.")],
+    since: Annotated[str | None, typer.Option(metavar="SNAPSHOT", help="One that is backed up there already.")] = None,
+    store_profile: Store = None,
+) -> None:
+    """Copy a snapshot into a bucket: all of it, or only its difference from another one."""
+    found, base = session.admin("GET", _path(snapshot)), since and session.admin("GET", _path(snapshot, since))
+    stored_bytes = Backups(session, url, store_profile).store(found, base, download(session, _path(snapshot), since))
+    place = f"{url.rstrip('/')}/{found['name']}"
+    session.show({"url": place, "stored_bytes": stored_bytes}, f"stored {size(stored_bytes)} at {place}")
+
+
+@command(snapshots_app, "volumes snapshots restore s3://backups/data/tuesday data2")
+def restore_snapshot(
+    session: Session,
+    url: Annotated[str, typer.Argument(help="s3://BUCKET/PREFIX/SNAPSHOT.")],
+    name: NewName,
+    store_profile: Store = None,
+) -> None:
+    """Create a volume from a backup, and those that it builds on."""
+    prefix, _, snapshot = url.rstrip("/").rpartition("/")
+    show_volumes(session, upload(session, name, *Backups(session, prefix, store_profile).load(snapshot)))

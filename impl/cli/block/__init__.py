@@ -1,1 +1,0 @@
-"""`amberio volumes` and `amberio snapshots`."""

@@ -1,0 +1,113 @@
+"""The one HTTP client of the commands, and requests to a node's internal API."""
+
+import hashlib
+import hmac
+import ssl
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, suppress
+from typing import Any, Final, NamedTuple
+
+import msgspec
+import urllib3
+
+from impl.api.http.exchange import ErrorBody
+from impl.cluster.secret import CHALLENGE, PROOF, Secret
+from impl.config.schema import Address
+from impl.errors import AmberioError, ConfigError, PeerError
+from impl.host.printable import brief
+
+TIMEOUT_S: Final = 5.0
+INTERNAL_RESPONSE_BYTES_MAX: Final = 16 * 1024 * 1024
+
+
+class CommandError(AmberioError):
+    """A command has failed."""
+
+
+class Unavailable(CommandError):
+    """The node does not respond, or is overloaded or not ready: a retry may succeed."""
+
+
+class HttpResponse(NamedTuple):
+    """A response of the server at `endpoint`."""
+
+    endpoint: str
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def checked(self) -> bytes:
+        """The body of a successful response. Raises CommandError for any other."""
+        if self.status < 300:
+            return self.body
+        text = _error_text(self.body) or f"{self.endpoint} returns HTTP status {self.status}; is it an Amberio node?"
+        raise Unavailable(text) if self.status in (429, 502, 503, 504) else CommandError(text)
+
+
+class HttpClient(AbstractContextManager["HttpClient"]):
+    """Connections to one server, without retries or redirects. `tls` are the TLS options of urllib3."""
+
+    def __init__(self, endpoint: str, timeout_s: float, bytes_max: int | None = None, **tls: Any) -> None:
+        self._endpoint = endpoint
+        self._bytes_max = bytes_max
+        timeout = urllib3.Timeout(connect=min(timeout_s, TIMEOUT_S), read=timeout_s)
+        self._pool = urllib3.PoolManager(timeout=timeout, retries=False, **tls)
+
+    def __exit__(self, *_: object) -> None:
+        self._pool.clear()
+
+    def send(
+        self, method: str, target: str, headers: Mapping[str, str] | None = None, body: bytes = b""
+    ) -> HttpResponse:
+        """Send one request. Raises Unavailable if there is no response."""
+        try:
+            reply = self._pool.request(
+                method, self._endpoint + target, body or None, headers=headers, preload_content=False, redirect=False
+            )
+            content = reply.read(self._bytes_max)
+        except (urllib3.exceptions.HTTPError, OSError) as error:
+            raise Unavailable(f"{self._endpoint} does not answer: {brief(error)}; check the address") from None
+        reply.release_conn()
+        return HttpResponse(self._endpoint, reply.status, reply.headers, content)
+
+
+def call_internal_api(
+    address: Address, method: str, target: str, secret: Secret, tls: ssl.SSLContext | None, body: bytes = b""
+) -> bytes:
+    """Send a request, with both sides proving that they know the cluster's secret. Returns the response's body.
+
+    Raises PeerError if the node does not respond or is not ready, so that a retry may help; otherwise ConfigError.
+    """
+    endpoint = f"{'http' if tls is None else 'https'}://{address}"
+    impostor = ConfigError(f"{address} does not know the cluster's secret; check the address")
+    # any certificate of the cluster's authority will do: the proof authenticates the node
+    client = HttpClient(endpoint, TIMEOUT_S, INTERNAL_RESPONSE_BYTES_MAX, ssl_context=tls, assert_hostname=False)
+    try:
+        with client:
+            greeting = client.send(method, target)
+            if (challenge := greeting.headers.get(CHALLENGE.decode())) is None:
+                greeting.checked()
+                raise impostor
+            signed = secret.headers(method, target, challenge, hashlib.sha256(body).hexdigest())
+            response = client.send(method, target, signed, body)
+        digest = hashlib.sha256(response.checked()).hexdigest()
+    except Unavailable as error:
+        raise PeerError(str(error)) from None
+    except CommandError as error:
+        raise ConfigError(f"{address} rejects the request: {error}") from None
+    expected = secret.proof("200", challenge, signed[PROOF.decode()], digest)
+    if not hmac.compare_digest(response.headers.get(PROOF.decode(), "").encode(), expected.encode()):
+        raise impostor
+    return response.body
+
+
+def _error_text(body: bytes) -> str | None:
+    """The code and the message in an error of the admin API, of IAM or of the catalog."""
+    with suppress(msgspec.DecodeError):
+        refusal = msgspec.json.decode(body, type=ErrorBody).error
+        return f"{refusal.code}: {refusal.message}"
+    with suppress(msgspec.DecodeError, LookupError, TypeError):
+        return "{Code}: {Message}".format(**msgspec.json.decode(body)["Error"])
+    with suppress(msgspec.DecodeError, LookupError, TypeError):
+        return "{type}: {message}".format(**msgspec.json.decode(body)["error"])
+    return None

@@ -1,1 +1,0 @@
-"""The groups of commands for identities and their rights. They use the same API as `aws iam` and `aws sts`."""

@@ -1,1 +1,0 @@
-"""The commands for tables and for Delta Sharing."""
