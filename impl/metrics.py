@@ -106,7 +106,7 @@ HTTP_REQUEST_SECONDS: Final = Histogram(
     bounds=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0),
 )
 HTTP_RECEIVED_BYTES: Final = Counter("amberio_http_received_bytes", "Bytes of request bodies.", ("operation",))
-HTTP_SENT_BYTES: Final = Counter("amberio_http_sent_bytes", "Bytes of answers, with their headers.", ("operation",))
+HTTP_SENT_BYTES: Final = Counter("amberio_http_sent_bytes", "Bytes of response bodies.", ("operation",))
 S3_ERRORS: Final = Counter("amberio_s3_errors", "S3 requests answered with an error.", ("operation", "code"))
 SIGV4_STAGE_SECONDS: Final = Histogram(
     "amberio_sigv4_stage_seconds",

@@ -5,7 +5,7 @@ import pkgutil
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -42,7 +42,9 @@ app = typer.Typer(
 
 NodeId = Annotated[str, typer.Option(metavar="ID", help="One of the cluster's nodes.")]
 NoMigrate = Annotated[bool, typer.Option("--no-migrate", help="Refuse data of an older format; do not migrate it.")]
-NoDirectPath = Annotated[bool, typer.Option("--no-direct-path", help="Send every request through Tornado's handlers.")]
+HttpServer = Annotated[
+    Literal["httptools", "tornado"], typer.Option(help="The HTTP server: the faster httptools layer, or Tornado's own.")
+]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -136,7 +138,7 @@ def start(
         typer.Option("--accept-settings", help="Declare that NO node serves with other agreed settings, and exit."),
     ] = False,
     no_migrate: NoMigrate = False,
-    no_direct_path: NoDirectPath = False,
+    http_server: HttpServer = "httptools",
 ) -> None:
     """Run a node from a configuration file.
 
@@ -165,7 +167,7 @@ def start(
         accept_settings(own.settings, cluster, node_id, node_environment())
         print(f"{node_id}: starts with these settings without waiting for all members")
     else:
-        raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
+        raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate)))
 
 
 @_command(
@@ -187,7 +189,7 @@ def join(
     ] = None,
     wait: Annotated[float, typer.Option(metavar="SECONDS", help="How long to retry if no node answers.")] = JOIN_WAIT_S,
     no_migrate: NoMigrate = False,
-    no_direct_path: NoDirectPath = False,
+    http_server: HttpServer = "httptools",
 ) -> None:
     """Run a node with the configuration of a running one.
 
@@ -198,4 +200,4 @@ def join(
     """
     tls = PeerTlsSettings(*peer_tls) if peer_tls else None
     own = from_cluster(url, node, data or [], secret_file=secret_file, peer_tls=tls, wait_s=wait)
-    raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
+    raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate)))

@@ -2,7 +2,7 @@
 
 A node may have a port for other nodes and operators only (`peer_bind_addr`), so that it can be firewalled. That port
 serves links between nodes, the internal API, health and metrics, with limits that clients cannot exhaust. Without it,
-nodes connect to `bind_addr`, where `Edge.vital` and reserved connections keep capacity for them.
+nodes connect to `bind_addr`, where `Router.vital` and reserved connections keep capacity for them.
 
 The libraries of gRPC and OpenTelemetry are imported only if those are configured.
 """
@@ -20,15 +20,15 @@ from prometheus_client import Metric
 from impl.access.auth.verifier import Verifier
 from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
 from impl.api.grpc.metrics import GrpcMetrics
-from impl.api.http.edge import Edge, Hot, Upgrade, refusal_in_json
-from impl.api.http.listener import Listener, listen
+from impl.api.http.exchange import METHODS, Operation, Request, Response
+from impl.api.http.frontend import Frontend
+from impl.api.http.listener import Listener, ServerName, listen
 from impl.api.http.proxies import TrustedProxies
-from impl.api.http.routes import HotRoutes, Route, none_hot
-from impl.api.http.tornado_seam import TornadoSeam
+from impl.api.http.router import Router, Upgrade, error_in_json
+from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import PREFIX
-from impl.api.internal.uninitialised import nothing_but
 from impl.api.monitoring.health import LIVE, READY, HealthApi
 from impl.api.monitoring.metrics import METRICS, HttpMetrics
 from impl.api.native.api import HEALTH
@@ -43,6 +43,7 @@ from impl.config.monitoring import HEALTH as HEALTH_OPERATION
 from impl.config.schema import Address
 from impl.config.tls import Certificate, peer_context
 from impl.environment import Clock, Random
+from impl.errors import NotReady
 from impl.node.startup.bootstrap import Uninitialised
 from impl.request_scope import DocumentBudget
 from impl.s3_errors import S3Error
@@ -56,18 +57,20 @@ MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
 
 
 class SocketListeners(Job):
-    """See `Listeners`. Unless `direct`, all requests go through Tornado's handlers. Raises ConfigError."""
+    """See `Listeners`. Raises ConfigError."""
 
-    def __init__(self, config: NodeConfig, reloads: Reloads, clock: Clock, random: Random, *, direct: bool) -> None:
+    def __init__(
+        self, config: NodeConfig, reloads: Reloads, clock: Clock, random: Random, http_server: ServerName
+    ) -> None:
         self._config = config
         self._settings = settings = config.settings
         self._reloads = reloads
         self._clock = clock
         self._random = random
-        self._direct = direct
+        self._http_server = http_server
         self._metrics = HttpMetrics(settings.logging.access_every)
         self._grpc_metrics = GrpcMetrics()
-        self._edges: list[Edge] = []
+        self._frontends: list[Frontend] = []
         self._for_clients: Listener
         self._draining: list[Callable[[float], Awaitable[None]]] = []
         self._closing = AsyncExitStack()
@@ -85,19 +88,23 @@ class SocketListeners(Job):
         def why() -> str:
             return node.why if HEALTH_OPERATION in settings.monitoring.anonymous else "the node is starting"
 
-        def edge(routes: Sequence[Route], name: str, links: Upgrade | None) -> Edge:
+        async def refuse(request: Request) -> Response:
+            raise NotReady(why())
+
+        def router(routes: Sequence[Route], name: str, links: Upgrade | None) -> Router:
+            others = Route(".*", dict.fromkeys(METHODS, Operation("uninitialised", refuse)))
             metrics = HttpMetrics(settings.logging.access_every)
-            return self._plain_edge(nothing_but(routes, why), (), name, links, metrics, before_bytes=lambda: None)
+            return self._plain_router((*routes, others), name, links, metrics, before_bytes=lambda: None)
 
         nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), self._clock, self._random)
         shared = self._config.shared.with_members
         membership = MembershipApi(me.node_id, lambda: node.epochs.current, shared, node.liveness, int, nodes_only)
         health = HealthApi({"serving": (why, "unhealthy")}, self._clock).routes()
         async with AsyncExitStack() as closing:
-            for_nodes = edge((*membership.routes_of_joining(), *health), "uninitialised", node.rpc)
+            for_nodes = router((*membership.routes_of_joining(), *health), "uninitialised", node.rpc)
             await self._listen(for_nodes, closing, for_nodes=True)
             if me.peer_bind_addr is not None:
-                await self._listen(edge(health, "uninitialised-client", None), closing, for_nodes=False)
+                await self._listen(router(health, "uninitialised-client", None), closing, for_nodes=False)
             yield
 
     async def open(self, server: Server) -> None:
@@ -107,14 +114,14 @@ class SocketListeners(Job):
         if me.peer_bind_addr is not None:
             routes, for_nodes = split(routes)
             name = f"{runtime.node.incarnation}-peer"
-            edge = self._plain_edge(self._hot(for_nodes), for_nodes, name, runtime.rpc, self._metrics, runtime.flush)
-            self._edges.append(edge)
-            listeners.append(await self._listen(edge, self._closing, for_nodes=True))
-        edge = self._client_edge(server, routes)
-        self._edges.append(edge)
+            router = self._plain_router(for_nodes, name, runtime.rpc, self._metrics, runtime.flush)
+            self._frontends.append(router.frontend)
+            listeners.append(await self._listen(router, self._closing, for_nodes=True))
+        router = self._client_router(server, routes)
+        self._frontends.append(router.frontend)
         if self._settings.grpc.enabled:
-            await self._start_grpc(server, edge, routes)
-        self._for_clients = await self._listen(edge, self._closing, for_nodes=False)
+            await self._start_grpc(server, router.frontend, routes)
+        self._for_clients = await self._listen(router, self._closing, for_nodes=False)
         self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
         if self._tls is not None and me.tls_bind_addr is not None:
             await self._for_clients.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, self._tls)
@@ -122,7 +129,7 @@ class SocketListeners(Job):
             await self._for_clients.add_grpc(me.grpc_bind_addr.host, me.grpc_bind_addr.port, self._tls)
 
     def in_flight(self) -> int:
-        return sum(edge.in_flight for edge in self._edges) + len(self._grpc_metrics.calls)
+        return sum(frontend.in_flight for frontend in self._frontends) + len(self._grpc_metrics.calls)
 
     def close_after_responses(self) -> None:
         self._for_clients.close_after_responses()
@@ -140,65 +147,61 @@ class SocketListeners(Job):
         yield from self._metrics.collect()
         yield from self._grpc_metrics.collect()
 
-    def _client_edge(self, server: Server, routes: tuple[Route, ...]) -> Edge:
+    def _client_router(self, server: Server, routes: tuple[Route, ...]) -> Router:
         settings, me, runtime, metrics = self._settings, self._config.me, server.runtime, self._metrics
-        edge = Edge(
-            hot=self._hot(routes),
-            tornado=TornadoSeam(routes),
+        frontend = Frontend(
             observer=metrics,
             clock=self._clock,
             limits=settings.limits.http,
             documents=server.services.documents,
             before_bytes=runtime.flush,
-            gathers=settings.trace.enabled,
-            upgrades={TARGET: runtime.rpc} if me.peer_bind_addr is None else {},
             request_id_prefix=f"{me.node_id}-{runtime.node.incarnation}-",
-            refusal=server.services.s3.refusal_at_the_edge if settings.s3.enabled else refusal_in_json,
             proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
-            vital=MONITORING,
         )
-        metrics.watch(edge)
+        metrics.watch(frontend)
         register = self._reloads.register
         register("access log", lambda new: new.logging.access_every, metrics.log_every, ("logging.access_every",))
         limits = tuple(f"limits.{name}" for name in (*HttpLimits.__struct_fields__, "lame_duck_s", "drain_s"))
-        register("HTTP limits", lambda new: new.limits.http, edge.set_limits, limits)
-        return edge
+        register("HTTP limits", lambda new: new.limits.http, frontend.set_limits, limits)
+        return Router(
+            routes,
+            frontend,
+            upgrades={TARGET: runtime.rpc} if me.peer_bind_addr is None else {},
+            render_error=server.services.s3.render_http_error if settings.s3.enabled else error_in_json,
+            vital=MONITORING,
+            batches=settings.trace.enabled,
+        )
 
-    def _plain_edge(
+    def _plain_router(
         self,
-        hot: Hot,
-        routes: tuple[Route, ...],
+        routes: Sequence[Route],
         name: str,
         links: Upgrade | None,
         metrics: HttpMetrics,
         before_bytes: Callable[[], None],
-    ) -> Edge:
-        """The edge of a port without client APIs. `links` takes over connections that switch to the peer protocol."""
+    ) -> Router:
+        """The router of a port without client APIs. `links` takes over connections that switch to the peer protocol."""
         limits = self._settings.limits
-        return Edge(
-            hot=hot,
-            tornado=TornadoSeam(routes),
+        frontend = Frontend(
             observer=metrics,
             clock=self._clock,
             limits=limits.http,
             documents=DocumentBudget(limits.documents_bytes_max, limits.documents_wait_s),
             before_bytes=before_bytes,
-            upgrades={} if links is None else {TARGET: links},
             request_id_prefix=f"{self._config.me.node_id}-{name}-",
-            vital=MONITORING,
-            upgrades_tls=self._settings.peer_tls is not None,
         )
+        upgrades, has_tls = {} if links is None else {TARGET: links}, self._settings.peer_tls is not None
+        return Router(routes, frontend, upgrades=upgrades, upgrades_tls=has_tls, vital=MONITORING)
 
-    def _hot(self, routes: tuple[Route, ...]) -> Hot:
-        return HotRoutes(routes) if self._direct else none_hot
-
-    async def _listen(self, edge: Edge, closing: AsyncExitStack, *, for_nodes: bool) -> Listener:
+    async def _listen(self, router: Router, closing: AsyncExitStack, *, for_nodes: bool) -> Listener:
         me, peer_tls = self._config.me, self._settings.peer_tls
         if for_nodes and me.peer_bind_addr is not None:
             tls = None if peer_tls is None else peer_context(peer_tls, is_server=True)
-            listener = await listen(edge, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls)
+            listener = await listen(
+                router, self._http_server, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls
+            )
         else:
-            listener = await listen(edge, me.bind_addr.host, me.bind_addr.port)
+            listener = await listen(router, self._http_server, me.bind_addr.host, me.bind_addr.port)
         closing.push_async_callback(listener.drain, 0)
         return listener
 
@@ -212,13 +215,13 @@ class SocketListeners(Job):
         self._closing.push_async_callback(asyncio.to_thread, spans.close)
         return spans.around(routes)
 
-    async def _start_grpc(self, server: Server, edge: Edge, routes: Sequence[Route]) -> None:
-        """Serve gRPC on the connections of `edge`, through the route that serves S3 there."""
+    async def _start_grpc(self, server: Server, frontend: Frontend, routes: Sequence[Route]) -> None:
+        """Serve gRPC on the connections of `frontend`, through the route that serves S3 there."""
         with importing("grpc"):
             from impl.api.grpc.server import GrpcServer
         (s3,) = (route for route in routes if route.pattern == PATTERN)
         account_of = partial(_account_of, server.services.verifier, self._clock)
-        grpc = GrpcServer(self._settings.grpc, edge, s3, server.health.is_ready, self._grpc_metrics, account_of)
+        grpc = GrpcServer(self._settings.grpc, frontend, s3, server.health.is_ready, self._grpc_metrics, account_of)
         self._draining.append(grpc.stop)
         self._closing.push_async_callback(grpc.stop, 0)
         await grpc.start()

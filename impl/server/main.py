@@ -22,6 +22,7 @@ import structlog
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.relay import RELAY
+from impl.api.http.listener import ServerName
 from impl.api.monitoring.metrics import ProcessMetrics
 from impl.archive.opening import open_archive
 from impl.background import BackgroundTask, Job, JobGroup, every
@@ -65,7 +66,9 @@ def run(main: Coroutine[Any, Any, int]) -> int:
         return runner.run(main)
 
 
-async def serve(config: NodeConfig, direct: bool = True, may_migrate: bool = True, greeting: str = "") -> int:
+async def serve(
+    config: NodeConfig, http_server: ServerName = "httptools", may_migrate: bool = True, greeting: str = ""
+) -> int:
     """Run a server until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
 
     `greeting` is printed once it serves. Returns the exit code: 1 if a disk failed; or RESTART.
@@ -79,7 +82,7 @@ async def serve(config: NodeConfig, direct: bool = True, may_migrate: bool = Tru
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
     _log_anonymous_access(settings, me, log)
     check_archive_marker(settings, me)
-    starting = start_server(config, _environment(config, reloads, stop, direct), may_migrate=may_migrate)
+    starting = start_server(config, _environment(config, reloads, stop, http_server), may_migrate=may_migrate)
     server = await _unless(stop.leave, _with_remedy(starting, me, log))
     if server is None:
         return 0
@@ -122,7 +125,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
     )
 
 
-def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, direct: bool) -> Environment:
+def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName) -> Environment:
     settings, limits, directory = config.settings, config.settings.limits, config.me.disks[0].path
     node = node_environment(_dialling_context(settings))
     keys = KeysFile(settings.s3.credentials_file)
@@ -132,7 +135,7 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, direct
         await keys.look(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
 
     watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, LOOKS_EVERY_S), waits_first=True)
-    listeners = SocketListeners(config, reloads, node.clock, node.random, direct=direct)
+    listeners = SocketListeners(config, reloads, node.clock, node.random, http_server)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings)
     return Environment(

@@ -412,8 +412,8 @@ class ApiMachine(RuleBasedStateMachine):
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param((), id="direct"),
-        pytest.param(("--no-direct-path",), id="tornado"),
+        pytest.param((), id="httptools"),
+        pytest.param(("--http-server=tornado",), id="tornado"),
     ],
 )
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:

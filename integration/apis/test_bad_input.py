@@ -19,7 +19,7 @@ from integration.support.cluster import BLOBS, Nodes, Reply, blob, running, wait
 pytestmark = pytest.mark.gate
 
 
-@pytest.fixture(scope="module", params=[(), ("--no-direct-path",)], ids=["direct", "tornado"])
+@pytest.fixture(scope="module", params=[(), ("--http-server=tornado",)], ids=["httptools", "tornado"])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     with running(Nodes(tmp_path_factory.mktemp("bad-input"), 1, options=request.param)) as nodes:
         assert nodes.put("n1", "kept", b"kept").status == 201

@@ -14,7 +14,10 @@ ULID = re.compile(r"[0-7][0-9A-HJKMNP-TV-Z]{25}")
 
 @pytest.fixture(
     scope="module",
-    params=[pytest.param((), id="direct"), pytest.param(("--no-direct-path",), id="tornado", marks=pytest.mark.deep)],
+    params=[
+        pytest.param((), id="httptools"),
+        pytest.param(("--http-server=tornado",), id="tornado", marks=pytest.mark.deep),
+    ],
 )
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     with running(Nodes(tmp_path_factory.mktemp("versions"), 3, options=request.param)) as nodes:

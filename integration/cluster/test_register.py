@@ -16,8 +16,8 @@ NODES = ("n1", "n2", "n3")
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param((), id="direct"),
-        pytest.param(("--no-direct-path",), id="tornado", marks=pytest.mark.deep),
+        pytest.param((), id="httptools"),
+        pytest.param(("--http-server=tornado",), id="tornado", marks=pytest.mark.deep),
     ],
 )
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:

@@ -8,7 +8,7 @@ from integration.support.cluster import running
 from integration.support.s3_cluster import S3Nodes, cluster
 
 DOMAIN = "s3.example.org"
-OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
+OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 KEYS = ["_/api/v1/healthz", "_metrics", "internal/v1/rpc", "_", "internal/", "plain"]
 
 

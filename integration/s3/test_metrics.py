@@ -12,7 +12,7 @@ from integration.support.s3_cluster import S3Nodes, cluster, refused
 
 pytestmark = pytest.mark.gate
 
-OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
+OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 
 
 @pytest.fixture(params=OPTIONS)

@@ -14,7 +14,7 @@ from integration.support.s3_fixtures import LARGE
 
 pytestmark = pytest.mark.deep
 
-OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
+OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 LIMITS = {"body_stall_s": 4.0, "header_s": 4.0, "write_stall_s": 4.0}
 WAIT_S = 20.0
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"

@@ -31,7 +31,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from impl.access.tests.policies import S3, allow, document
-from impl.api.http.accepting import ACCEPTED_AT_ONCE
+from impl.api.http.accepting import ACCEPT_BATCH
 from impl.config.tls import TlsSettings, server_context
 from impl.errors import ConfigError
 from integration.support.cluster import running, wait_until
@@ -44,7 +44,7 @@ pytestmark = pytest.mark.gate
 CLIENTS_MAX = 40
 CLOSING_TURNS = 6  # of the event loop, in which it takes over a displaced connection, sees its end, and closes it
 LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
-OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
+OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 
 
 @dataclass
@@ -275,11 +275,11 @@ def test_without_tls_the_tls_port_answers_nothing(nodes: TlsNodes) -> None:
 def test_a_silent_crowd_at_the_tls_port_does_not_use_up_the_nodes_files(nodes: TlsNodes, s3: Any) -> None:
     process = nodes.pid("n1")
     soft, hard = resource.prlimit(process, resource.RLIMIT_NOFILE)
-    files = len(list(Path(f"/proc/{process}/fd").iterdir())) + CLIENTS_MAX + CLOSING_TURNS * ACCEPTED_AT_ONCE + 20
+    files = len(list(Path(f"/proc/{process}/fd").iterdir())) + CLIENTS_MAX + CLOSING_TURNS * ACCEPT_BATCH + 20
     resource.prlimit(process, resource.RLIMIT_NOFILE, (files, hard))
     try:
         with ExitStack() as crowd:
-            ended, count = select.poll(), files + ACCEPTED_AT_ONCE
+            ended, count = select.poll(), files + ACCEPT_BATCH
             for _ in range(count):
                 silent = crowd.enter_context(socket.create_connection(("127.0.0.1", nodes.tls_port), timeout=10))
                 ended.register(silent, select.POLLIN)

@@ -15,7 +15,7 @@ INDEX = {"IndexDocument": {"Suffix": "index.html"}}
 Visit = Callable[..., Reply]
 
 
-@pytest.fixture(scope="module", params=[(), pytest.param(("--no-direct-path",), marks=pytest.mark.deep)])
+@pytest.fixture(scope="module", params=[(), pytest.param(("--http-server=tornado",), marks=pytest.mark.deep)])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     domains = {"website_domains": ["web.test", "www.example.org"]}
     with running(cluster(tmp_path_factory.mktemp("website"), 1, *request.param, s3=domains)) as started:

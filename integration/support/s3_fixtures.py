@@ -9,11 +9,11 @@ import pytest
 
 from integration.support.s3_cluster import S3Nodes
 
-SHAPES = {"one": (1, ()), "one-tornado": (1, ("--no-direct-path",)), "three": (3, ())}
+SHAPES = {"one": (1, ()), "one-tornado": (1, ("--http-server=tornado",)), "three": (3, ())}
 LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
 
 
-# "three" takes the direct path too, so the gate has both paths and both sizes without "one".
+# "three" runs on httptools too, so the gate has both servers and both sizes without "one".
 @pytest.fixture(
     scope="module",
     params=[pytest.param("one", marks=pytest.mark.deep), pytest.param("one-tornado", marks=pytest.mark.gate), "three"],

@@ -11,9 +11,8 @@ from google.protobuf.message_factory import GetMessageClass
 
 from impl.api.grpc.relay import Relay
 from impl.api.grpc.schema import Message, size_beside_data
-from impl.api.http.admission import network_of
-from impl.api.http.edge import Edge
-from impl.api.http.in_progress import InProgress
+from impl.api.http.admission import InProgress, network_of
+from impl.api.http.frontend import Frontend
 from impl.client import Client
 from impl.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
 from impl.request_scope import DocumentBudget, RequestScope
@@ -25,7 +24,7 @@ USER_METADATA: Final = "x-amz-meta-"
 class CallLimits(NamedTuple):
     """What the calls of a service share."""
 
-    places: "InProgress[Call]"
+    places: "InProgress"
     documents: DocumentBudget
     message_bytes_max: int
 
@@ -36,14 +35,14 @@ class Call:
     It holds one of `limits.places` from `enter` to `leave`, and is the `Connection` that they know.
     """
 
-    def __init__(self, context: Any, method: Any, relay: Relay, edge: Edge, limits: CallLimits) -> None:
+    def __init__(self, context: Any, method: Any, relay: Relay, frontend: Frontend, limits: CallLimits) -> None:
         self.scope = RequestScope(limits.documents, self)
         self._message_bytes_max = limits.message_bytes_max
         self.name: str = method.name
         self.relay = relay
         self.client = Client(network_of(relay.source_ip))
-        self.request_id = edge.next_request_id()
-        self.received_ms = edge.clock.now_ms()
+        self.request_id = frontend.next_request_id()
+        self.received_ms = frontend.clock.now_ms()
         self.metadata: dict[str, str] = {}
         for name, value in context.invocation_metadata():
             if isinstance(value, str):
@@ -53,7 +52,7 @@ class Call:
         self.is_cancelled = False
         self._context = context
         self._method = method
-        self._edge = edge
+        self._frontend = frontend
         self._places = limits.places
         self._has_place = False
         self._is_displaced = False
@@ -87,7 +86,7 @@ class Call:
             self._timeout.reschedule(0)
 
     def report(self, headers: Mapping[str, str]) -> None:
-        """Pass S3's and our own headers of an answer on to the client, as far as gRPC's metadata can hold them."""
+        """Pass S3's and our own headers of a response on to the client, as far as gRPC's metadata can hold them."""
         for name, value in headers.items():
             is_wanted = name.startswith(_REPORTED) and not name.startswith(USER_METADATA)
             if is_wanted and value.isascii() and value.isprintable():
@@ -107,14 +106,14 @@ class Call:
         """
         self.scope.keep_only(0)
         await self.scope.reserve("message", self._message_bytes_max)  # grpcio tells the size only at the end
-        async with self._waiting(self._edge.limits.body_stall_s):
+        async with self._waiting(self._frontend.limits.body_stall_s):
             encoded = await self._context.read()
         if not self.scope.keep_only(0 if encoded is grpc.aio.EOF else 2 * len(encoded)):  # the message, and its data
             raise Overloaded("too many large messages at once at this node; try again")
         if encoded is grpc.aio.EOF:
             return None
         try:
-            bytes_max = self._edge.limits.header_bytes_max
+            bytes_max = self._frontend.limits.header_bytes_max
             if len(encoded) > bytes_max and size_beside_data(self._method.input_type, encoded) > bytes_max:
                 raise InvalidArgument(f"the fields beside data have more than {bytes_max} bytes")
             return GetMessageClass(self._method.input_type).FromString(encoded)
@@ -127,9 +126,9 @@ class Call:
 
     async def send(self, message: Message) -> None:
         """Send a message, no faster than the client reads. Raises RequestTimeout, Overloaded, BodyCutShort."""
-        self._edge.before_bytes()
+        self._frontend.before_bytes()
         try:
-            async with self._waiting(self._edge.limits.write_stall_s):
+            async with self._waiting(self._frontend.limits.write_stall_s):
                 await self._context.write(message.SerializeToString())
         except (RequestTimeout, Overloaded):
             self.relay.abort()  # a status would wait behind the message, and both would stay in memory
@@ -137,7 +136,7 @@ class Call:
 
     @asynccontextmanager
     async def _waiting(self, limit_s: float) -> AsyncIterator[None]:
-        self.waiting_since_s = self._edge.now_s
+        self.waiting_since_s = self._frontend.now_s
         try:
             async with asyncio.timeout(0 if self._is_displaced else limit_s) as self._timeout:
                 yield

@@ -15,8 +15,8 @@ from defusedxml.ElementTree import fromstring
 from impl.api.grpc.call import USER_METADATA, Call
 from impl.api.grpc.statuses import Refused
 from impl.api.http.body import BodyStream
-from impl.api.http.edge import Edge
 from impl.api.http.exchange import Request, Response, respond_to
+from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.metadata import header_text
 from impl.api.s3.wire.names import check_key
@@ -46,17 +46,17 @@ class S3Request(msgspec.Struct, frozen=True):
 
 
 class Reply:
-    """A successful answer. `headers` have lower-case names."""
+    """A successful response. `headers` have lower-case names."""
 
-    def __init__(self, request: Request, answer: Response) -> None:
-        self.status = answer.status
-        self.length = answer.length
+    def __init__(self, request: Request, response: Response) -> None:
+        self.status = response.status
+        self.length = response.length
         self.written = request.written
         self.headers = {
-            name.lower(): value.encode("latin-1").decode(errors="replace") for name, value in answer.headers
+            name.lower(): value.encode("latin-1").decode(errors="replace") for name, value in response.headers
         }
         self.read_bytes = 0
-        self._body = answer.body
+        self._body = response.body
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """The body, in pieces that fit in a message."""
@@ -84,15 +84,15 @@ class Reply:
 class Gateway:
     """Sends requests to the route `s3`."""
 
-    def __init__(self, s3: Route, edge: Edge) -> None:
+    def __init__(self, s3: Route, frontend: Frontend) -> None:
         self._s3 = s3
-        self._edge = edge
+        self._frontend = frontend
 
     @asynccontextmanager
     async def open(self, call: Call, wanted: S3Request) -> AsyncIterator[Reply]:
-        """The answer, whose body can be read within the context. Raises Refused, or AmberioError for bad arguments."""
+        """The response, whose body can be read in the context. Raises Refused, or AmberioError for bad arguments."""
         request, operation = self._request(call, wanted), self._s3.operations[wanted.method]
-        began_s = self._edge.clock.monotonic_s()
+        began_s = self._frontend.clock.monotonic_s()
         reply = Reply(request, await respond_to(request, operation))
         try:
             if reply.status >= 400:
@@ -100,13 +100,13 @@ class Gateway:
                 raise Refused(reply.status, error.findtext("Code", ""), error.findtext("Message", ""), reply.headers)
             yield reply
         finally:
-            latency_s = self._edge.clock.monotonic_s() - began_s
+            latency_s = self._frontend.clock.monotonic_s() - began_s
             name = request.operation or operation.name
-            self._edge.observer.answered(request, name, reply.status, latency_s, reply.read_bytes)
+            self._frontend.observer.responded(request, name, reply.status, latency_s, reply.read_bytes)
             await reply.close()
 
     async def send(self, call: Call, wanted: S3Request) -> Reply:
-        """The answer, without its body; its headers become the call's trailers. Raises as `open` does."""
+        """The response, without its body; its headers become the call's trailers. Raises as `open` does."""
         async with self.open(call, wanted) as reply:
             call.report(reply.headers)
             return reply
@@ -116,19 +116,21 @@ class Gateway:
         if wanted.key is not None:
             path += f"/{quote(check_key(wanted.key))}"
         size_bytes = len(wanted.body) if isinstance(wanted.body, bytes) else wanted.body.size_bytes or 0
-        if size_bytes > (limit_bytes := self._edge.limits.object_bytes_max):
+        if size_bytes > (limit_bytes := self._frontend.limits.object_bytes_max):
             raise TooLarge(f"the object has {size_bytes} bytes; limits.object_bytes_max allows {limit_bytes}")
         headers = {**_forwarded(call), **wanted.headers, "content-length": str(size_bytes)}
         encoded = {name.encode(): header_text(value).encode("latin-1") for name, value in headers.items()}
         query = urlencode({name: value for name, value in wanted.arguments.items() if value}, quote_via=quote)
-        if len(query) + sum(map(len, (*encoded, *encoded.values()))) > self._edge.limits.header_bytes_max:
-            raise InvalidArgument(f"the fields beside data have more than {self._edge.limits.header_bytes_max} bytes")
+        if len(query) + sum(map(len, (*encoded, *encoded.values()))) > self._frontend.limits.header_bytes_max:
+            raise InvalidArgument(
+                f"the fields beside data have more than {self._frontend.limits.header_bytes_max} bytes"
+            )
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
         request.version, request.tls_version = "2", call.relay.tls_version
         request.received_ms = call.received_ms
-        if self._edge.proxies is not None:
-            self._edge.proxies.resolve(request)
+        if self._frontend.proxies is not None:
+            self._frontend.proxies.resolve(request)
         if request.refusal is not None:
             raise request.refusal
         return request

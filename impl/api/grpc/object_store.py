@@ -15,7 +15,7 @@ from impl.api.grpc.gateway import Gateway, Reply, S3Request, StreamedBody
 from impl.api.grpc.schema import Message
 from impl.api.grpc.statuses import Refused
 from impl.api.http.conditions import http_date_s
-from impl.api.http.render import HEADER_NAME
+from impl.api.http.headers import HEADER_NAME
 from impl.api.s3 import versions
 from impl.errors import InvalidArgument, TooLarge
 from impl.request_scope import reserve

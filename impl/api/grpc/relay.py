@@ -9,8 +9,8 @@ from typing import Final
 
 import structlog
 
-from impl.api.http.edge import Edge
 from impl.api.http.exchange import tls_version_of
+from impl.api.http.frontend import Frontend
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -20,8 +20,8 @@ log = structlog.get_logger(__name__)
 class Relays:
     """The open relays to the server at `port`, by the name that grpcio has for their end of the connection."""
 
-    def __init__(self, edge: Edge, port: int) -> None:
-        self.edge = edge
+    def __init__(self, frontend: Frontend, port: int) -> None:
+        self.frontend = frontend
         self.port = port
         self.by_peer: dict[str, Relay] = {}
 
@@ -29,7 +29,7 @@ class Relays:
         """Relay this connection from now on; `received` has been read from it already."""
         relay = Relay(self, transport, source_ip)
         transport.set_protocol(relay)
-        if self.edge.connections.admit(relay):
+        if self.frontend.connections.admit(relay):
             relay.open(received)
         else:
             relay.abort()
@@ -43,14 +43,14 @@ class Relay(asyncio.Protocol):
         self.tls_version = tls_version_of(transport)
         self.is_tls = self.tls_version is not None
         self._relays = relays
-        self._edge = relays.edge
+        self._frontend = relays.frontend
         self._client = transport
         self._server: asyncio.Transport | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._early = b""
         self._peer = ""
         self._calls = 0
-        self._used_s = self._edge.now_s
+        self._used_s = self._frontend.now_s
 
     def open(self, received: bytes) -> None:
         """Connect to the server, and send it what was `received` so far."""
@@ -79,7 +79,7 @@ class Relay(asyncio.Protocol):
     def count_calls(self, more: int) -> None:
         """A call has begun (1) or ended (-1)."""
         self._calls += more
-        self._used_s = self._edge.now_s
+        self._used_s = self._frontend.now_s
 
     # -- called by the event loop
 
@@ -98,21 +98,21 @@ class Relay(asyncio.Protocol):
             self._server.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._edge.connections.leave(self)
+        self._frontend.connections.leave(self)
         if self._relays.by_peer.get(self._peer) is self:  # the port may belong to a newer relay by now
             del self._relays.by_peer[self._peer]
         if self._server is not None:
             self._server.abort()
 
-    # -- called by the edge (`OpenConnection`)
+    # -- called by the frontend (`OpenConnection`)
 
     @property
     def idle_since_s(self) -> float | None:
         return None if self._calls else self._used_s
 
     def check_deadlines(self) -> None:
-        """Cut off a client that does not read its last answers. Calls have their own time limits."""
-        is_stalled = not self._calls and self._edge.now_s - self._used_s > self._edge.limits.write_stall_s
+        """Cut off a client that does not read its last responses. Calls have their own time limits."""
+        is_stalled = not self._calls and self._frontend.now_s - self._used_s > self._frontend.limits.write_stall_s
         if is_stalled and self._client.get_write_buffer_size():
             self.abort()
 

@@ -16,8 +16,8 @@ from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.grpc.object_store import Method, ObjectStore
 from impl.api.grpc.relay import LOOPBACK, Relays
 from impl.api.grpc.statuses import Refused
-from impl.api.http.edge import Edge
-from impl.api.http.in_progress import InProgress
+from impl.api.http.admission import InProgress
+from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_responses import answer
 from impl.client import CLIENT, is_account
@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 class GrpcServer:
-    """The gRPC API of one node, on the HTTP/2 connections of `edge`.
+    """The gRPC API of one node, on the HTTP/2 connections of `frontend`.
 
     `account_of` takes the metadata of a call, and returns the account that they prove, or "". A call is authenticated
     before its message is read, so that the message counts against that account's share.
@@ -44,25 +44,25 @@ class GrpcServer:
     def __init__(
         self,
         settings: GrpcSettings,
-        edge: Edge,
+        frontend: Frontend,
         s3: Route,
         is_ready: Callable[[], bool],
         metrics: GrpcMetrics,
         account_of: Callable[[Mapping[str, str]], Awaitable[str]],
     ) -> None:
         self._account_of = account_of
-        self._edge = edge
+        self._frontend = frontend
         self._metrics = metrics
         self._running: set[asyncio.Task[tuple[grpc.StatusCode, str]]] = set()
-        self._server = grpc.aio.server(options=tuple(_options(settings, edge).items()))
-        self._relays = Relays(edge, self._server.add_insecure_port(f"{LOOPBACK}:0"))
-        self._health = standard.Health(is_ready, edge.clock)
+        self._server = grpc.aio.server(options=tuple(_options(settings, frontend).items()))
+        self._relays = Relays(frontend, self._server.add_insecure_port(f"{LOOPBACK}:0"))
+        self._health = standard.Health(is_ready, frontend.clock)
         message_bytes = settings.message_bytes_max
-        ordinary = CallLimits(InProgress(settings.calls_max), edge.documents, message_bytes)
+        ordinary = CallLimits(InProgress(settings.calls_max), frontend.documents, message_bytes)
         reserved = CallLimits(
-            InProgress(STANDARD_CALLS_MAX), DocumentBudget(16 * message_bytes, edge.documents.wait_s), message_bytes
+            InProgress(STANDARD_CALLS_MAX), DocumentBudget(16 * message_bytes, frontend.documents.wait_s), message_bytes
         )
-        store = ObjectStore(Gateway(s3, edge), settings.message_bytes_max)
+        store = ObjectStore(Gateway(s3, frontend), settings.message_bytes_max)
         self._add(schema.SERVICE, schema.object_store(), store.methods(), ordinary)
         health = {"Check": self._health.check, "Watch": self._health.watch}
         self._add(standard.HEALTH.full_name, standard.HEALTH, health, reserved)
@@ -74,7 +74,7 @@ class GrpcServer:
         """Serve from now on."""
         logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         await self._server.start()
-        self._edge.http2 = self._relays.take_over
+        self._frontend.http2 = self._relays.take_over
 
     async def stop(self, drain_s: float) -> None:
         """Send clients elsewhere, and let their calls finish for `drain_s` seconds."""
@@ -99,7 +99,7 @@ class GrpcServer:
         if relay is None:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "this port is internal; connect to the node's address")
             return
-        call = Call(context, descriptor, relay, self._edge, limits)
+        call = Call(context, descriptor, relay, self._frontend, limits)
         # grpcio cancels this task when the client gives up. As with HTTP, that must not interrupt an operation of
         # several steps, such as a write that has yet to check that its bucket still exists.
         task = asyncio.create_task(self._run(method, call))
@@ -110,14 +110,14 @@ class GrpcServer:
         except asyncio.CancelledError:
             call.is_cancelled = True
             raise
-        self._edge.before_bytes()
+        self._frontend.before_bytes()
         context.set_trailing_metadata(tuple(call.trailers.items()))
         context.set_code(code)
         context.set_details(details[:DETAILS_CHARACTERS_MAX])
 
     async def _run(self, method: Method, call: Call) -> tuple[grpc.StatusCode, str]:
         """The status of the call, and its text; never raises."""
-        began_s = self._edge.clock.monotonic_s()
+        began_s = self._frontend.clock.monotonic_s()
         code, details = grpc.StatusCode.OK, ""
         CLIENT.set(call.client)
         SCOPE.set(call.scope)
@@ -132,7 +132,7 @@ class GrpcServer:
             details = str(refused)
         finally:
             call.leave()
-        self._metrics.count(call.name, code.name, self._edge.clock.monotonic_s() - began_s)
+        self._metrics.count(call.name, code.name, self._frontend.clock.monotonic_s() - began_s)
         return code, details
 
 
@@ -150,12 +150,12 @@ def _is_worth_logging(record: logging.LogRecord) -> bool:
     return not (record.exc_info and type(record.exc_info[1]).__name__ == "ExecuteBatchError")
 
 
-def _options(settings: GrpcSettings, edge: Edge) -> dict[str, int]:
+def _options(settings: GrpcSettings, frontend: Frontend) -> dict[str, int]:
     return {
         "grpc.max_receive_message_length": settings.message_bytes_max,
         "grpc.max_concurrent_streams": STREAMS_PER_CONNECTION_MAX,
-        "grpc.max_connection_idle_ms": _milliseconds(edge.limits.idle_s),
-        "grpc.server_handshake_timeout_ms": _milliseconds(edge.limits.header_s),
+        "grpc.max_connection_idle_ms": _milliseconds(frontend.limits.idle_s),
+        "grpc.server_handshake_timeout_ms": _milliseconds(frontend.limits.header_s),
         "grpc.http2.bdp_probe": 0,  # or grpcio would buffer megabytes for each call that waits for memory
         "grpc.http2.lookahead_bytes": READ_AHEAD_BYTES,
         "grpc.so_reuseport": 0,  # or two nodes on one machine might get the same port

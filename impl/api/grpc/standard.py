@@ -9,7 +9,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 
 from impl.api.grpc.call import Call
 from impl.api.grpc.schema import SERVICE, Message
-from impl.api.http.edge import Clock
+from impl.environment import Clock
 from impl.errors import NeverWritten, Overloaded
 
 HEALTH: Final = health_pb2.DESCRIPTOR.services_by_name["Health"]

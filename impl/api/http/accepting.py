@@ -9,16 +9,15 @@ import asyncio
 import errno
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
 import structlog
 
 from impl.api.http.connection import Connection
-from impl.api.http.edge import Edge
 
-ACCEPTED_AT_ONCE: Final = 64
+ACCEPT_BATCH: Final = 64
 """Connections that are accepted in one turn of the event loop. Those that they displace are closed soon after."""
 RETRY_S: Final = 1.0
 """The pause after the system could not accept a connection."""
@@ -51,15 +50,14 @@ class Accepted(asyncio.Transport):
     abort = close
 
 
-class Server:
+class Port:
     """Serves connections to `sockets`, which listen already, until it is closed. `tls` is None without encryption."""
 
     def __init__(
-        self, edge: Edge, tls: ssl.SSLContext | None, sockets: Sequence[socket.socket], is_http2: bool = False
+        self, new_connection: Callable[[], Connection], tls: ssl.SSLContext | None, sockets: Sequence[socket.socket]
     ) -> None:
-        self._is_http2 = is_http2
+        self._new_connection = new_connection
         self.sockets = tuple(sockets)
-        self._edge = edge
         self._tls = tls
         self._loop = asyncio.get_running_loop()
         self._beginning: set[asyncio.Task[None]] = set()
@@ -79,7 +77,7 @@ class Server:
             self._loop.add_reader(listening, self._accept, listening)
 
     def _accept(self, listening: socket.socket) -> None:
-        for _ in range(ACCEPTED_AT_ONCE):
+        for _ in range(ACCEPT_BATCH):
             try:
                 accepted, address = listening.accept()
             except OSError as error:
@@ -88,7 +86,7 @@ class Server:
                     self._loop.remove_reader(listening)
                     self._loop.call_later(RETRY_S, self._resume, listening)
                 return
-            connection = Connection(self._edge, self._is_http2)
+            connection = self._new_connection()
             connection.accepted(Accepted(accepted, address))
             task = self._loop.create_task(self._begin(accepted, connection))
             self._beginning.add(task)
@@ -102,7 +100,7 @@ class Server:
                 lambda: connection,
                 accepted,
                 ssl=self._tls,
-                ssl_handshake_timeout=None if self._tls is None else self._edge.limits.header_s,
+                ssl_handshake_timeout=None if self._tls is None else connection.frontend.limits.header_s,
             )
         except Exception as error:
             connection.connection_lost(error)

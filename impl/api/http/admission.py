@@ -1,7 +1,8 @@
-"""Limits the number of open connections. When there are too many, the longest idle ones are closed to admit new ones.
+"""Limits on clients: how many connections and requests they may have, and how slowly they may transfer bytes.
 
-There is a limit for each address and one for all. If no connection is idle, a few more are admitted for vital requests
-only (health checks, links between nodes), so that no crowd of clients can cut this node off from its cluster.
+Connections are limited for each address and in total; the longest idle ones are closed to admit new ones. If none is
+idle, a few more are admitted for vital requests only (health checks, links between nodes), so that no crowd of clients
+can cut this node off from its cluster.
 """
 
 import heapq
@@ -9,14 +10,19 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import Final, Generic, Protocol, TypeVar
 
+from impl.client import Client
+
 RESERVED_MAX: Final = 256
 """Connections beyond the limit, for vital requests."""
-ENDED_AT_ONCE: Final = 64
+CLOSED_ONE_IN: Final = 64
 """Close one in this many connections at a time, as finding the oldest takes a scan of all of them."""
 
 
-class Client(Protocol):
-    """An open connection. `idle_since_s` is None while a request is being answered or its body is arriving."""
+class Admitted(Protocol):
+    """A client's connection, whatever its protocol.
+
+    `idle_since_s` is None while a request is in progress.
+    """
 
     @property
     def source_ip(self) -> str: ...
@@ -25,7 +31,7 @@ class Client(Protocol):
     def abort(self) -> None: ...
 
 
-Connected = TypeVar("Connected", bound=Client)
+Connected = TypeVar("Connected", bound=Admitted)
 
 
 class Admission(Generic[Connected]):
@@ -49,16 +55,16 @@ class Admission(Generic[Connected]):
         return iter(self._open)
 
     def admit(self, client: Connected) -> bool:
-        """Register a new connection. False if there is no room: it may then send vital requests only."""
+        """Register a new connection. False at the limit: it may then send vital requests only."""
         address = network_of(client.source_ip)
-        has_free_space = self._has_free_space(address)
-        if not has_free_space:
+        has_capacity = self._has_capacity(address)
+        if not has_capacity:
             if len(self._reserved) >= RESERVED_MAX:
                 self._end_oldest(self._reserved, 1)
             self._reserved[client] = None
         self._open[client] = address
         self._of_address[address] = self._of_address.get(address, 0) + 1
-        return has_free_space
+        return has_capacity
 
     def leave(self, client: Connected) -> None:
         """Remove a connection that was closed, or that no longer belongs to a client."""
@@ -70,17 +76,17 @@ class Admission(Generic[Connected]):
         if not self._of_address[address]:
             del self._of_address[address]
 
-    def _has_free_space(self, address: str) -> bool:
-        """Is there room for one more, after closing idle connections if necessary?"""
+    def _has_capacity(self, address: str) -> bool:
+        """May one more be opened, after closing idle connections if necessary?"""
         if self._of_address.get(address, 0) >= self._per_address_max:
             of_address = (
                 client for client, its in self._open.items() if its == address and client not in self._reserved
             )
-            if not self._end_oldest(of_address, 1 + self._per_address_max // ENDED_AT_ONCE):
+            if not self._end_oldest(of_address, 1 + self._per_address_max // CLOSED_ONE_IN):
                 return False
         if len(self._open) - len(self._reserved) < self._connections_max:
             return True
-        return self._end_oldest(self._ordinary(), 1 + self._connections_max // ENDED_AT_ONCE)
+        return self._end_oldest(self._ordinary(), 1 + self._connections_max // CLOSED_ONE_IN)
 
     def _ordinary(self) -> Iterable[Connected]:
         return (client for client in self._open if client not in self._reserved)
@@ -102,3 +108,81 @@ def network_of(source_ip: str) -> str:
     if address.ipv4_mapped is not None:
         return str(address.ipv4_mapped)
     return str(ipaddress.IPv6Network((int(address) >> 64 << 64, 64)))
+
+
+class ActiveRequest(Protocol):
+    """A request in progress.
+
+    `waiting_since_s` is how long it has waited for its client to read or send more; None if it waits for this node.
+    """
+
+    @property
+    def client(self) -> Client: ...
+    @property
+    def waiting_since_s(self) -> float | None: ...
+    def give_way(self) -> None: ...
+
+
+class InProgress:
+    """The requests in progress. At the limit, the address that has most of them loses one.
+
+    Requests take long when their clients read or send slowly, so a few slow clients would otherwise exclude all others.
+    """
+
+    def __init__(self, requests_max: int) -> None:
+        self.requests_max = requests_max
+        self._of_address: dict[str, set[ActiveRequest]] = {}
+        self._count = 0
+
+    def __len__(self) -> int:
+        return self._count
+
+    def begin(self, request: ActiveRequest) -> None:
+        """Count a request from now on."""
+        self._of_address.setdefault(request.client.address, set()).add(request)
+        self._count += 1
+
+    def end(self, request: ActiveRequest) -> None:
+        """Count a request no longer, if it is still counted."""
+        address = request.client.address
+        of_address = self._of_address.get(address, set())
+        if request in of_address:
+            self._count -= 1
+            of_address.remove(request)
+            if not of_address:
+                del self._of_address[address]
+
+    def has_space_for(self, request: ActiveRequest) -> bool:
+        """May this request, which has begun, be served?
+
+        Beyond the limit, one of a client that has more of them gives way, if any of these waits for its client.
+        """
+        if self._count <= self.requests_max:
+            return True
+        own = len(self._of_address[request.client.address])
+        for of_address in sorted(self._of_address.values(), key=len, reverse=True):
+            if len(of_address) <= own:
+                return False
+            waiting = [
+                (since_s, id(other), other) for other in of_address if (since_s := other.waiting_since_s) is not None
+            ]
+            if waiting:
+                slowest = min(waiting)[-1]
+                self.end(slowest)
+                slowest.give_way()
+                return True
+        return False
+
+
+class Pace:
+    """Measures progress since the last time it was sufficient, so that earlier speed does not excuse a stall."""
+
+    def __init__(self, now_s: float, moved_bytes: int) -> None:
+        self._since_s = now_s
+        self._from_bytes = moved_bytes
+
+    def is_slow(self, now_s: float, moved_bytes: int, bytes_min: int, within_s: float) -> bool:
+        """Were fewer than `bytes_min` transferred within `within_s` seconds? `moved_bytes` is the total so far."""
+        if moved_bytes - self._from_bytes >= bytes_min:
+            self._since_s, self._from_bytes = now_s, moved_bytes
+        return now_s - self._since_s > within_s

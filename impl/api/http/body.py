@@ -99,11 +99,6 @@ class BodyStream:
         """Is a reader waiting for bytes that the client has not sent?"""
         return self._waiter is not None
 
-    @property
-    def continue_owed(self) -> bool:
-        """Is the client still waiting for `100 Continue` before it sends the body?"""
-        return self._on_wanted is not None
-
     async def read(self) -> bytes:
         """The next bytes; b"" at the end.
 

@@ -1,7 +1,4 @@
-"""Requests and answers, as shared by both paths through the HTTP layer.
-
-`respond_to` alone decides an answer. The direct path and the Tornado handlers only render it, so they cannot differ.
-"""
+"""Requests and responses as the APIs see them, and the operations that lead from one to the other."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -29,7 +26,7 @@ BodyPieces = AsyncIterator[bytes | memoryview]
 JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 UNKNOWN_LENGTH: Final = -1
-"""The length of a stream of events, which ends with its connection. Not for the direct path."""
+"""The length of a stream of events, which ends with its connection."""
 
 CLIENT_REQUEST_ID: Final = b"x-amberio-client-request-id"
 CLIENT_REQUEST_ID_BYTES_MAX: Final = 100
@@ -52,7 +49,7 @@ class Request:
     metadata. `body` is bytes if it is small and its length was announced (then it is complete), otherwise a stream.
     `source_ip` is the peer's address, or "" if it has none. `account` is the authenticated account on the native API,
     and `bucket` the bucket that a native write goes to, if there is one. `refusal` is set when the connection layer
-    itself must refuse the request; the connection is closed after the answer.
+    itself must refuse the request; the connection is closed after the response.
 
     For the metrics, an API may set `operation` to a more precise name than its route has, and `error_code` to the code
     of the error. Both come from a bounded set. For the audit log, it sets `resource` if the path does not name that,
@@ -106,7 +103,7 @@ class Request:
         self.tls_version: str | None = None
         self.span: Span | None = None
         self.written: Written | None = None
-        """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's answers have."""
+        """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's responses have."""
         self.operation: str | None = None
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
@@ -145,7 +142,7 @@ class Request:
 
 
 class Response(msgspec.Struct, frozen=True):
-    """An answer. `length` is the size of the body in bytes, even if it is not sent (HEAD).
+    """A response. `length` is the size of the body in bytes, even if it is not sent (HEAD).
 
     `body` is bytes, or an iterator of pieces that add up to `length`.
     """
@@ -188,7 +185,7 @@ def for_root(request: Request) -> Right | None:
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """An operation of an API: its name in metrics and logs, the function that decides the answer, and who may ask.
+    """An operation of an API: its name in metrics and logs, the function that decides the response, and who may ask.
 
     `right` counts only for operations behind `impl/api/native/guard.py`.
     """
@@ -199,7 +196,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def json_response(status: int, value: object, headers: HeaderPairs = ()) -> Response:
-    """An answer whose body is `value` (a msgspec.Struct) as JSON."""
+    """A response whose body is `value` (a msgspec.Struct) as JSON."""
     body = msgspec.json.encode(value)
     if not body.isascii():  # JSON escapes control characters itself, except those beyond ASCII
         body = printable_json(body.decode()).encode()
@@ -215,13 +212,13 @@ class ErrorText(msgspec.Struct, frozen=True):
 
 
 class ErrorBody(msgspec.Struct, frozen=True):
-    """The body of an error answer."""
+    """The body of an error response."""
 
     error: ErrorText
 
 
 def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Response:
-    """The standard error answer (docs/reference/native-api.md), built from the class attributes of the error."""
+    """The standard error response (docs/reference/native-api.md), built from the class attributes of the error."""
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
     if error.retry_after_s is not None:
@@ -235,7 +232,7 @@ def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = 
 
 
 async def respond_to(request: Request, operation: Operation) -> Response:
-    """The answer to a request; never raises. An unexpected error is logged and answered with a 500."""
+    """The response to a request; never raises. An unexpected error is logged and answered with a 500."""
     ARRIVAL.set(arrival := Arrival(request.received_ms))
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):

@@ -1,4 +1,4 @@
-"""The listening sockets: opens them, ticks the edge, and drains the connections on shutdown."""
+"""The listening sockets: opens them, ticks the frontend, and drains the connections on shutdown."""
 
 import asyncio
 import errno
@@ -7,15 +7,22 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Final
+from functools import partial
+from typing import Final, Literal
 
 import structlog
 
-from impl.api.http.accepting import Server
-from impl.api.http.edge import SWEEP_S, Edge
+from impl.api.http.accelerator import accelerator
+from impl.api.http.accepting import Port
+from impl.api.http.connection import Connection
+from impl.api.http.frontend import SWEEP_S
+from impl.api.http.router import Router
+from impl.api.http.tornado_server import tornado_server
 from impl.background import BackgroundTask, every
 from impl.errors import ConfigError
 
+ServerName = Literal["httptools", "tornado"]
+SERVERS: Final = {"httptools": accelerator, "tornado": tornado_server}
 BACKLOG: Final = 1024
 DRAIN_POLL_S: Final = 0.02
 FILES_BESIDE: Final = 1024
@@ -25,70 +32,74 @@ log = structlog.get_logger(__name__)
 
 
 class Listener:
-    """An open port, and optionally others for TLS and gRPC. Their connections share an Edge.
+    """An open port, and optionally others for TLS and gRPC. Their connections share a Frontend.
 
     `time_limits` is the background task that applies them to the connections.
     """
 
-    def __init__(self, edge: Edge, name: str, server: Server) -> None:
-        self._edge = edge
-        self._servers = [server]
+    def __init__(
+        self, router: Router, server: ServerName, name: str, tls: ssl.SSLContext | None, sockets: list[socket.socket]
+    ) -> None:
+        self._frontend = frontend = router.frontend
+        self._new_connection = partial(Connection, router, SERVERS[server](router))
+        self._ports = [Port(self._new_connection, tls, sockets)]
         self.time_limits = BackgroundTask(
-            f"time limits at {name}", self._tick, every(edge.clock, SWEEP_S), waits_first=True
+            f"time limits at {name}", self._tick, every(frontend.clock, SWEEP_S), waits_first=True
         )
         self.time_limits.start()
 
     @property
     def port(self) -> int:
         """The port number; if 0 was requested, the one that the system chose."""
-        port: int = self._servers[0].sockets[0].getsockname()[1]
+        port: int = self._ports[0].sockets[0].getsockname()[1]
         return port
 
     async def add_tls(self, host: str, port: int, tls: ssl.SSLContext) -> None:
         """Open another port, for TLS. Raises ConfigError as `listen` does."""
-        self._servers.append(Server(self._edge, tls, await _open("tls_bind_addr", host, port)))
+        self._ports.append(Port(self._new_connection, tls, await _open("tls_bind_addr", host, port)))
 
     async def add_grpc(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-        """Open another port, all of whose connections go to `Edge.http2`. Raises ConfigError as `listen` does."""
-        self._servers.append(Server(self._edge, tls, await _open("grpc_bind_addr", host, port), is_http2=True))
+        """Open another port, all of whose connections go to `Frontend.http2`. Raises ConfigError as `listen` does."""
+        sockets = await _open("grpc_bind_addr", host, port)
+        self._ports.append(Port(partial(self._new_connection, is_http2=True), tls, sockets))
 
     def close_after_responses(self) -> None:
-        """Keep serving, but close each connection after its next answer, so that clients move to another node."""
-        self._edge.draining = True
+        """Keep serving, but close each connection after its next response, so that clients move to another node."""
+        self._frontend.draining = True
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool] = lambda: False) -> int:
         """Stop accepting, let requests finish for `drain_s` seconds or until `is_urgent`, then cut the rest.
 
         Returns how many connections were cut.
         """
-        edge = self._edge
+        frontend = self._frontend
         self.close_after_responses()
-        for server in self._servers:
-            server.close()
-        for connection in tuple(edge.connections):
+        for port in self._ports:
+            port.close()
+        for connection in tuple(frontend.connections):
             connection.drain()
-        deadline_s = edge.clock.monotonic_s() + drain_s
-        while edge.connections and edge.clock.monotonic_s() < deadline_s and not is_urgent():
-            await edge.clock.sleep(DRAIN_POLL_S)
-        left = tuple(edge.connections)
+        deadline_s = frontend.clock.monotonic_s() + drain_s
+        while frontend.connections and frontend.clock.monotonic_s() < deadline_s and not is_urgent():
+            await frontend.clock.sleep(DRAIN_POLL_S)
+        left = tuple(frontend.connections)
         for connection in left:
             connection.abort()
         await self.time_limits.close()
         return len(left)
 
     async def _tick(self) -> None:
-        self._edge.tick()
+        self._frontend.tick()
 
 
 async def listen(
-    edge: Edge, host: str, port: int, name: str = "bind_addr", tls: ssl.SSLContext | None = None
+    router: Router, server: ServerName, host: str, port: int, name: str = "bind_addr", tls: ssl.SSLContext | None = None
 ) -> Listener:
-    """Open a port, with TLS if `tls` is given. `name` is its configuration field.
+    """Serve a router at a port, with TLS if `tls` is given. `name` is its configuration field.
 
     Raises ConfigError, with the address and what to do, if the port cannot be opened.
     """
-    _allow_files(edge.limits.connections_max + FILES_BESIDE)
-    return Listener(edge, name, Server(edge, tls, await _open(name, host, port)))
+    _allow_files(router.frontend.limits.connections_max + FILES_BESIDE)
+    return Listener(router, server, name, tls, await _open(name, host, port))
 
 
 def _allow_files(wanted: int) -> None:

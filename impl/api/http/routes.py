@@ -1,26 +1,23 @@
-"""Maps a URL and a method to an operation. Tornado and the direct path use the same routes."""
+"""Maps the host, path and method of a request to an operation."""
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Sequence
 
 import msgspec
 
-from impl.api.http.exchange import Operation, Request
+from impl.api.http.exchange import METHODS, Operation, Request, Response
+from impl.errors import AmberioError, MethodNotAllowed, NoSuchRoute
 
 
 class Route(msgspec.Struct, frozen=True):
     """A path pattern (a regular expression over the percent-encoded path) and its operations by method.
 
-    Operations with `hot_prefix`, `hot_path` or `hot_elsewhere` may take the direct path. `hot_prefix` is the start of
-    the URL's path, `hot_path` the whole of it. `hot_elsewhere` serves every path that starts with none of its strings.
     `owns_host` takes the Host header, and decides whether the route serves all requests to that host; it is checked
     before paths.
     """
 
     pattern: str
     operations: dict[str, Operation]
-    hot_prefix: str = ""
-    hot_path: str = ""
-    hot_elsewhere: tuple[str, ...] = ()
     owns_host: Callable[[str], bool] | None = None
 
     def wrapped(self, wrap: Callable[[Operation], Operation]) -> "Route":
@@ -33,30 +30,37 @@ class Route(msgspec.Struct, frozen=True):
         return self.owns_host is not None and host is not None and self.owns_host(host.decode("latin-1"))
 
 
-class HotRoutes:
-    """Finds the few hot operations without regular expressions; returns None for all others."""
+class RouteTable:
+    """Routes in order of precedence. One regular expression tries all their patterns."""
 
-    def __init__(self, routes: tuple[Route, ...]) -> None:
-        self._hosts = tuple(route for route in routes if route.owns_host is not None)
-        self._prefixes = tuple((route.hot_prefix, route.operations) for route in routes if route.hot_prefix)
-        self._paths = {route.hot_path: route.operations for route in routes if route.hot_path}
-        self._elsewhere = next((route for route in routes if route.hot_elsewhere), None)
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self._by_host = [route for route in routes if route.owns_host is not None]
+        self._by_group: dict[str | None, Route] = {f"route{number}": route for number, route in enumerate(routes)}
+        self._patterns = re.compile(
+            "|".join(f"(?:{each.pattern})(?P<{name}>)" for name, each in self._by_group.items())
+        )
 
-    def __call__(self, request: Request) -> Operation | None:
-        for route in self._hosts:
+    def find(self, request: Request) -> Operation:
+        """The operation for a request. If there is none, one that raises NoSuchRoute or MethodNotAllowed."""
+        route = self._route_of(request)
+        if route is None:
+            return _failing(NoSuchRoute(f"nothing is served at {request.path[:200]!r}; the API is under /_/api/v1"))
+        if operation := route.operations.get(request.method):
+            return operation
+        allowed = tuple(method for method in METHODS if method in route.operations)
+        text = f"{request.method} is not served at {request.path[:200]!r}; use {' or '.join(allowed)}"
+        return _failing(MethodNotAllowed(text, allowed))
+
+    def _route_of(self, request: Request) -> Route | None:
+        for route in self._by_host:
             if route.owns(request.headers.get(b"host")):
-                return route.operations.get(request.method)
-        for prefix, operations in self._prefixes:
-            if request.path.startswith(prefix):
-                return operations.get(request.method)
-        named = self._paths.get(request.path)
-        if named is not None:
-            return named.get(request.method)
-        if self._elsewhere is None or request.path.startswith(self._elsewhere.hot_elsewhere):
-            return None
-        return self._elsewhere.operations.get(request.method)
+                return route
+        found = self._patterns.fullmatch(request.path)
+        return None if found is None else self._by_group.get(found.lastgroup)
 
 
-def none_hot(request: Request) -> Operation | None:
-    """Sends every request through Tornado, for the tests that both paths must pass."""
-    return None
+def _failing(error: AmberioError) -> Operation:
+    async def fail(request: Request) -> Response:
+        raise error
+
+    return Operation("unrouted", fail)

@@ -108,4 +108,4 @@ def checks_of(node: Node) -> Checks:
 
 
 def _route(path: str, handle: Handler) -> Route:
-    return Route(path, dict.fromkeys(("GET", "HEAD"), Operation(HEALTH, handle)), hot_path=path)
+    return Route(path, dict.fromkeys(("GET", "HEAD"), Operation(HEALTH, handle)))

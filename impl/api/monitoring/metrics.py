@@ -19,8 +19,8 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.api.http.body import BodyStream
-from impl.api.http.edge import Edge
 from impl.api.http.exchange import Operation, Request, Response
+from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.background import BackgroundTask, Job, every
 from impl.environment import Clock
@@ -49,7 +49,7 @@ class HttpMetrics(Collector):
     """Counts answered requests. Logs failed and slow ones, and every `log_every`-th (0: no others)."""
 
     def __init__(self, log_every: int = 0) -> None:
-        self._edge: Edge | None = None
+        self._frontend: Frontend | None = None
         self.log_every(log_every)
         self._series: dict[tuple[str, int], Series] = {}
         self._errors: dict[tuple[str, str], int] = {}
@@ -58,11 +58,11 @@ class HttpMetrics(Collector):
         """From now on, log every `count`-th request; 0: only failed and slow ones."""
         self._log_every = self._until_log = count
 
-    def watch(self, edge: Edge) -> None:
-        """Also report the open connections and requests of this edge."""
-        self._edge = edge
+    def watch(self, frontend: Frontend) -> None:
+        """Also report the open connections and requests of this frontend."""
+        self._frontend = frontend
 
-    def answered(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None:
+    def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None:
         """Record a finished request (`Observer` of the HTTP layer)."""
         series = self._series.get((operation, status))
         if series is None:
@@ -108,12 +108,12 @@ class HttpMetrics(Collector):
         yield metrics.HTTP_RECEIVED_BYTES.by(received)
         yield metrics.HTTP_SENT_BYTES.by(sent)
         yield metrics.S3_ERRORS.by(self._errors)
-        if self._edge is not None:
-            open_connections = len(self._edge.connections)
-            yield metrics.HTTP_IN_FLIGHT.of(self._edge.in_flight)
-            unread_bytes = self._edge.unread.bytes
+        if self._frontend is not None:
+            open_connections = len(self._frontend.connections)
+            yield metrics.HTTP_IN_FLIGHT.of(self._frontend.in_flight)
+            unread_bytes = self._frontend.unread.bytes
             yield metrics.HTTP_UNREAD_BYTES.of(unread_bytes)
-            yield metrics.DOCUMENT_BYTES.of(self._edge.documents.held_bytes)
+            yield metrics.DOCUMENT_BYTES.of(self._frontend.documents.held_bytes)
             yield metrics.HTTP_CONNECTIONS.of(open_connections)
 
 

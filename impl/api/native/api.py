@@ -143,9 +143,9 @@ class NativeApi:
         listing = {"GET": Operation("list", self.list, on_list("s3:ListBucket"))}
         health = {"GET": Operation("healthz", self.health), "HEAD": Operation("healthz", self.health)}
         return (
-            Route(BLOBS + ".*", blob, hot_prefix=BLOBS),
-            Route(PREFIX + "/blobs", listing, hot_path=PREFIX + "/blobs"),
-            Route(HEALTH, health, hot_path=HEALTH),
+            Route(BLOBS + ".*", blob),
+            Route(PREFIX + "/blobs", listing),
+            Route(HEALTH, health),
             Route(PREFIX + "/nodes", {"GET": Operation("nodes", self.nodes)}),
             Route(PREFIX + "/slots/resolve", {"GET": Operation("resolve", self.resolve, on_requested_path)}),
         )

@@ -106,7 +106,7 @@ class S3Api:
         """
         operations = {method: Operation(f"s3_{method.lower()}", self.handle) for method in METHODS}
         owns_host = self._is_bucket if self._settings.domains or self._settings.website_domains else None
-        return (Route(PATTERN, operations, hot_elsewhere=OTHERS, owns_host=owns_host),)
+        return (Route(PATTERN, operations, owns_host=owns_host),)
 
     def _is_bucket(self, host: str) -> bool:
         return (self._websites.bucket_of(host) or bucket_of_host(host, self._settings.domains)) is not None
@@ -167,7 +167,7 @@ class S3Api:
         """Delete what is left of uploads that are over, as far as it falls to this node. Raises AmberioError."""
         await self._buckets.uploads.end_leftovers()
 
-    def refusal_at_the_edge(self, request: Request, error: AmberioError) -> Response:
+    def render_http_error(self, request: Request, error: AmberioError) -> Response:
         """The answer to a request that the connection layer refused, in the error format of the API it was sent to."""
         is_of_others = not request.path.startswith("/") or request.path.startswith(OTHERS)
         if is_of_others and not self._is_bucket(request.header(b"host") or ""):

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from impl.api.http.exchange import HeaderPairs, Request, Response
-from impl.api.http.render import HEADER_NAME
+from impl.api.http.headers import HEADER_NAME
 from impl.errors import AmberioError
 from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, NoSuchBucket
 from impl.services.buckets.service import Buckets

@@ -14,15 +14,9 @@ from typing import Final
 
 import msgspec
 
-from impl.api.http.render import HEADER_NAME
+from impl.api.http.headers import HEADER_NAME
 from impl.api.s3.wire.metadata import header_text
-from impl.s3_errors import (
-    InvalidArgument,
-    InvalidRequest,
-    NotImplementedByS3,
-    S3Error,
-    UnresolvableGrantByEmailAddress,
-)
+from impl.s3_errors import InvalidArgument, InvalidRequest, NotImplementedByS3, S3Error, UnresolvableGrantByEmailAddress
 
 
 class InputPolicy(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ import msgspec
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
-from impl.api.http.routes import HotRoutes
+from impl.api.http.routes import RouteTable
 from impl.api.tests.double import NodeDouble
 from impl.config.apis import NativeSettings
 from impl.environment import RealClock
@@ -44,7 +44,7 @@ class Faces:
         node = NodeDouble()
         services = services_over(node, KEYS, _NodeClock(node), native=NativeSettings(anonymous=native_anonymous))
         self._s3 = services.s3
-        self._native = HotRoutes(services.routes())
+        self._routes = RouteTable(services.routes())
         self.node = node
 
     async def request(
@@ -78,8 +78,8 @@ class Faces:
             sent[b"authorization"] = f"Bearer {who}-token-0123456789".encode()
         request = Request(method, path, query, sent, f"r{next(REQUESTS)}")
         request.body = body
-        operation = self._native(request)
-        response = await (respond_to(request, operation) if operation else self._s3.handle(request))
+        operation = self._routes.find(request)
+        response = await respond_to(request, operation)
         whole = (
             response.body
             if isinstance(response.body, bytes)

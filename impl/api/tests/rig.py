@@ -5,16 +5,17 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import cast
 
 import msgspec
 import pytest
 
 from impl.api.http.connection import Connection
-from impl.api.http.edge import Edge, Upgrade
 from impl.api.http.exchange import Operation
-from impl.api.http.listener import Listener, listen
-from impl.api.http.routes import HotRoutes, Route, none_hot
-from impl.api.http.tornado_seam import TornadoSeam
+from impl.api.http.frontend import Frontend
+from impl.api.http.listener import Listener, ServerName, listen
+from impl.api.http.router import Router, Upgrade
+from impl.api.http.routes import Route
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native.api import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
@@ -24,8 +25,8 @@ from impl.request_scope import DocumentBudget
 from impl.server.tests.rig import services_over
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 
-both_ways = pytest.mark.parametrize("way", ["direct", "tornado"])
-"""Tests each request on the direct path and through Tornado, which behave alike."""
+both_servers = pytest.mark.parametrize("http_server", ["httptools", "tornado"])
+"""Runs a test with the accelerator and with Tornado's own server."""
 
 
 class TestClock(LoopClock):
@@ -96,8 +97,9 @@ class Client:
 class Rig:
     """The HTTP server, its node double, and its clock."""
 
-    def __init__(self, edge: Edge, listener: Listener, node: NodeDouble, api: NativeApi, clock: TestClock) -> None:
-        self.edge = edge
+    def __init__(self, router: Router, listener: Listener, node: NodeDouble, api: NativeApi, clock: TestClock) -> None:
+        self.router = router
+        self.frontend = router.frontend
         self.listener = listener
         self.node = node
         self.api = api
@@ -117,19 +119,19 @@ class Rig:
     @property
     def connections(self) -> list[Connection]:
         """The server's side of the open connections."""
-        return [each for each in self.edge.connections if isinstance(each, Connection)]
+        return [each for each in self.frontend.connections if isinstance(each, Connection)]
 
 
 @asynccontextmanager
 async def serving(
-    way: str,
+    http_server: str,
     limits: HttpLimits | None = None,
     upgrades: dict[str, Upgrade] | None = None,
     before_bytes: Callable[[], None] = lambda: None,
     operation: Operation | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[Rig]:
-    """A running server, with hot requests on the `direct` path, or all of them through `tornado`.
+    """A running HTTP server of this name.
 
     `operation`, if given, answers every GET and PUT instead of the node's API. With `tls`, its port is one for TLS.
     """
@@ -137,37 +139,36 @@ async def serving(
     api, metrics = services_over(node).native, HttpMetrics()
     routes = (*api.routes(), metrics_route((metrics, ProcessMetrics(RealClock()))))
     if operation is not None:
-        routes = (Route("/.*", {"GET": operation, "PUT": operation}, hot_prefix="/"),)
-    edge = Edge(
-        hot=HotRoutes(routes) if way == "direct" else none_hot,
-        tornado=TornadoSeam(routes),
+        routes = (Route("/.*", {"GET": operation, "PUT": operation}),)
+    frontend = Frontend(
         observer=metrics,
         clock=clock,
         limits=limits or HttpLimits(),
         documents=DocumentBudget(128 * 2**20, wait_s=5),
         before_bytes=before_bytes,
-        upgrades=upgrades or {},
         request_id_prefix="n1-7-",
-        vital=(HEALTH,),
     )
-    metrics.watch(edge)
-    listener = await listen(edge, "127.0.0.1", 0, tls=tls)
+    metrics.watch(frontend)
+    router = Router(routes, frontend, upgrades=upgrades, vital=(HEALTH,))
+    listener = await listen(router, cast(ServerName, http_server), "127.0.0.1", 0, tls=tls)
     try:
-        yield Rig(edge, listener, node, api, clock)
+        yield Rig(router, listener, node, api, clock)
     finally:
         node.gate.set()
         await listener.drain(0.2)
 
 
-Story = Callable[[Rig, Client], Awaitable[None]]
+Scenario = Callable[[Rig, Client], Awaitable[None]]
 
 
-def run(way: str, story: Story, limits: HttpLimits | None = None, upgrades: dict[str, Upgrade] | None = None) -> None:
+def run(
+    http_server: str, scenario: Scenario, limits: HttpLimits | None = None, upgrades: dict[str, Upgrade] | None = None
+) -> None:
     """Run a test scenario with one client against a fresh node."""
 
     async def main() -> None:
-        async with serving(way, limits, upgrades) as rig, rig.client() as client:
-            await story(rig, client)
+        async with serving(http_server, limits, upgrades) as rig, rig.client() as client:
+            await scenario(rig, client)
 
     run_in_idle_time(main())
 

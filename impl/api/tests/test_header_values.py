@@ -5,12 +5,12 @@ import asyncio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.tests.rig import Client, Rig, both_ways, serving
+from impl.api.tests.rig import Client, Rig, both_servers, serving
 
 PATH = "/_/api/v1/blobs/a"
 padding = st.text(" \t", max_size=3)
 
-pytestmark = both_ways
+pytestmark = both_servers
 
 
 async def put(rig: Rig, client: Client, headers: dict[str, str], before: str, after: str) -> int:
@@ -22,9 +22,9 @@ async def put(rig: Rig, client: Client, headers: dict[str, str], before: str, af
 
 @settings(max_examples=25, deadline=None)
 @given(padding, padding)
-def test_white_space_around_values_changes_nothing(way: str, before: str, after: str) -> None:
-    async def story() -> None:
-        async with serving(way) as rig, rig.client() as client:
+def test_white_space_around_values_changes_nothing(http_server: str, before: str, after: str) -> None:
+    async def scenario() -> None:
+        async with serving(http_server) as rig, rig.client() as client:
             headers = {"Host": "test", "Content-Length": "1", "content-type": "text/plain", "x-amberio-write-id": "w 1"}
             assert await put(rig, client, headers, before, after) == 201
             assert await put(rig, client, headers, " ", "") == 200, "the same write id"
@@ -36,4 +36,4 @@ def test_white_space_around_values_changes_nothing(way: str, before: str, after:
                 await put(rig, client, {**headers, "x-amberio-write-id": "w 3", "If-None-Match": "*"}, "", after) == 412
             )
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""The answers of the native API, on the direct path and through Tornado (docs/reference/native-api.md)."""
+"""The answers of the native API, with both HTTP servers (docs/reference/native-api.md)."""
 
 import hashlib
 from urllib.parse import quote
@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.api.native.rights import BLOBS
-from impl.api.tests.rig import Client, Rig, both_ways, run
+from impl.api.tests.rig import Client, Rig, both_servers, run
 from impl.errors import DiskFull, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import INLINE_BODY_BYTES_MAX, PathError, normalise_path
 
-pytestmark = both_ways
+pytestmark = both_servers
 
 
 def error_code(body: bytes) -> str:
@@ -23,8 +23,8 @@ def error_code(body: bytes) -> str:
     return code
 
 
-def test_a_put_is_created_and_read_back(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_put_is_created_and_read_back(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         put = await client.request("PUT", BLOBS + "a/b", b"hello", {"content-type": "text/plain"})
         etag = f'"{hashlib.sha256(b"hello").hexdigest()}"'
         assert put.status == 201 and put.headers["etag"] == etag
@@ -38,11 +38,11 @@ def test_a_put_is_created_and_read_back(way: str) -> None:
         assert got.headers["content-type"] == "text/plain" and got.headers["content-length"] == "5"
         assert got.headers["last-modified"] == "Tue, 14 Nov 2023 22:13:20 GMT"
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_head_answers_as_get_without_the_body(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_head_answers_as_get_without_the_body(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", b"hello")
         for headers in ({}, {"Range": "bytes=1-2"}, {"Range": "bytes=9-"}, {"If-None-Match": "*"}, {"If-Match": '"x"'}):
             got = await client.request("GET", BLOBS + "a", headers=headers)
@@ -54,22 +54,22 @@ def test_head_answers_as_get_without_the_body(way: str) -> None:
             }
         assert (await client.request("HEAD", BLOBS + "missing")).status == 404
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_retry_with_the_same_write_id_is_a_replay(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_retry_with_the_same_write_id_is_a_replay(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         first = await client.request("PUT", BLOBS + "a", b"1", {"x-amberio-write-id": "w1"})
         await client.request("PUT", BLOBS + "a", b"2", {"x-amberio-write-id": "w2"})
         again = await client.request("PUT", BLOBS + "a", b"1", {"x-amberio-write-id": "w1"})
         assert (first.status, again.status) == (201, 200)
         assert msgspec.json.decode(again.body) == msgspec.json.decode(first.body) | {"idempotent_replay": True}
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_write_id_is_refused_for_another_write(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_write_id_is_refused_for_another_write(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         same = {"x-amberio-write-id": "w1"}
         await client.request("PUT", BLOBS + "a", b"1", same)
         for method, body in (("PUT", b"2"), ("PUT", b""), ("DELETE", None), ("PUT", bytes(INLINE_BODY_BYTES_MAX + 1))):
@@ -80,11 +80,11 @@ def test_a_write_id_is_refused_for_another_write(way: str) -> None:
         assert (await client.request("GET", BLOBS + "a")).body == b"1"
         assert (await client.request("PUT", BLOBS + "b", b"2", same)).status == 201
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_never_written_is_404_and_deleted_is_410(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_never_written_is_404_and_deleted_is_410(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", BLOBS + "a")).status == 404
         assert (await client.request("DELETE", BLOBS + "a")).status == 404
         await client.request("PUT", BLOBS + "a", b"1")
@@ -95,7 +95,7 @@ def test_never_written_is_404_and_deleted_is_410(way: str) -> None:
         got = await client.request("GET", BLOBS + "a")
         assert (got.status, error_code(got.body), got.headers["x-amberio-generation"]) == (410, "Deleted", "2")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize(
@@ -119,8 +119,8 @@ def test_never_written_is_404_and_deleted_is_410(way: str) -> None:
         ("x-amberio-if-generation", "1.0", 400),
     ],
 )
-def test_a_conditional_write_is_exact(way: str, header: str, value: str, status: int) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_conditional_write_is_exact(http_server: str, header: str, value: str, status: int) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         etag = hashlib.sha256(b"1").hexdigest()
         await client.request("PUT", BLOBS + "a", b"1")
         put = await client.request("PUT", BLOBS + "a", b"2", {header: value.replace("ETAG", etag)})
@@ -129,15 +129,15 @@ def test_a_conditional_write_is_exact(way: str, header: str, value: str, status:
         if status != 201:
             assert error_code(put.body) in ("PreconditionFailed", "GenerationConflict", "InvalidArgument")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_two_conditions_on_a_write_are_refused(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_two_conditions_on_a_write_are_refused(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         put = await client.request("PUT", BLOBS + "a", b"2", {"If-Match": "*", "If-None-Match": "*"})
         assert put.status == 400 and not rig.node.calls
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize(
@@ -163,8 +163,8 @@ def test_two_conditions_on_a_write_are_refused(way: str) -> None:
         ({"Range": "bytes=0-1", "If-Range": "Tue, 14 Nov 2023 22:13:20 GMT"}, 206),
     ],
 )
-def test_a_conditional_read_follows_rfc_9110(way: str, headers: dict[str, str], status: int) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_conditional_read_follows_rfc_9110(http_server: str, headers: dict[str, str], status: int) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         etag = hashlib.sha256(b"hello").hexdigest()
         await client.request("PUT", BLOBS + "a", b"hello")
         got = await client.request("GET", BLOBS + "a", headers={k: v.replace("ETAG", etag) for k, v in headers.items()})
@@ -173,16 +173,16 @@ def test_a_conditional_read_follows_rfc_9110(way: str, headers: dict[str, str], 
         if status == 304:
             assert "content-length" not in got.headers and "content-type" not in got.headers
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @given(body=st.binary(max_size=40), first=st.integers(0, 50), last=st.integers(0, 50), form=st.sampled_from("frs"))
 @settings(max_examples=60, deadline=None)
-def test_a_range_is_that_slice_of_the_bytes(way: str, body: bytes, first: int, last: int, form: str) -> None:
+def test_a_range_is_that_slice_of_the_bytes(http_server: str, body: bytes, first: int, last: int, form: str) -> None:
     header = {"f": f"bytes={first}-{last}", "r": f"bytes={first}-", "s": f"bytes=-{last}"}[form]
     wanted = {"f": body[first : last + 1], "r": body[first:], "s": body[-last:] if last else b""}[form]
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", body)
         got = await client.request("GET", BLOBS + "a", headers={"Range": header})
         if form == "f" and last < first:
@@ -194,28 +194,28 @@ def test_a_range_is_that_slice_of_the_bytes(way: str, body: bytes, first: int, l
             assert (got.status, got.body) == (206, wanted)
             assert got.headers["content-range"] == f"bytes {start}-{start + len(wanted) - 1}/{len(body)}"
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize("header", ["bytes=1-2,4-5", "chars=1-2", "bytes=", "bytes=-", "bytes=a-b", "bytes=1", "1-2"])
-def test_a_range_we_do_not_serve_is_ignored(way: str, header: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_range_we_do_not_serve_is_ignored(http_server: str, header: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", b"hello!")
         got = await client.request("GET", BLOBS + "a", headers={"Range": header})
         assert (got.status, got.body) == (200, b"hello!")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @given(raw=st.text(max_size=30) | st.lists(st.sampled_from(["/", "..", ".", "a", "é", "\x00", "%", "+"])).map("".join))
 @settings(max_examples=100, deadline=None)
-def test_a_path_is_kept_in_its_one_spelling_or_refused(way: str, raw: str) -> None:
+def test_a_path_is_kept_in_its_one_spelling_or_refused(http_server: str, raw: str) -> None:
     try:
         path = normalise_path(raw)
     except PathError:
         path = ""
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         encoded = quote(raw.encode("utf-8", "surrogatepass"), safe="/")
         put = await client.request("PUT", BLOBS + encoded, b"x")
         if not path:
@@ -225,33 +225,33 @@ def test_a_path_is_kept_in_its_one_spelling_or_refused(way: str, raw: str) -> No
         assert list(rig.node.heads) == [path] == [msgspec.json.decode(put.body)["path"]]
         assert (await client.request("GET", BLOBS + quote(path.encode(), safe=""))).status == 200
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize(
     "encoded", ["", "/", "a/../b", "..", "a%2F..%2Fb", "a%00b", "%ff%fe", "a" * 1025, "%C3%A9" * 513, "a%0Ab", "."]
 )
-def test_a_path_that_cannot_name_an_object_is_refused(way: str, encoded: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_path_that_cannot_name_an_object_is_refused(http_server: str, encoded: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         for method in ("PUT", "GET", "DELETE"):
             reply = await client.request(method, BLOBS + encoded, b"x" if method == "PUT" else None)
             assert (reply.status, error_code(reply.body)) == (400, "InvalidPath")
         assert not rig.node.calls
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize("write_id", ["", "x" * 129, "caf\xe9", "tab\there"])
-def test_a_write_id_must_be_printable_ascii(way: str, write_id: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_write_id_must_be_printable_ascii(http_server: str, write_id: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         put = await client.request("PUT", BLOBS + "a", b"x", {"x-amberio-write-id": write_id})
         assert put.status == 400 and not rig.node.calls
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_small_body_comes_whole_and_a_large_one_as_a_stream(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_small_body_comes_whole_and_a_large_one_as_a_stream(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "small", bytes(INLINE_BODY_BYTES_MAX))
         await client.request("PUT", BLOBS + "large", bytes(INLINE_BODY_BYTES_MAX + 1))
         assert rig.node.calls == ["put small bytes", "put large stream"]
@@ -259,13 +259,13 @@ def test_a_small_body_comes_whole_and_a_large_one_as_a_stream(way: str) -> None:
         got = await client.request("GET", BLOBS + "large", headers={"Range": "bytes=65530-"})
         assert (got.status, got.body) == (206, bytes(7))
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_list_comes_in_pages_in_the_order_of_utf8_bytes(way: str) -> None:
+def test_a_list_comes_in_pages_in_the_order_of_utf8_bytes(http_server: str) -> None:
     paths = ["a/1", "a/2", "a/é", "a/\uffee", "a/\U0001f600", "b"]
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         for path in paths:
             await client.request("PUT", BLOBS + quote(path), b"x")
         await client.request("DELETE", BLOBS + "a/2")
@@ -285,19 +285,19 @@ def test_a_list_comes_in_pages_in_the_order_of_utf8_bytes(way: str) -> None:
         live = msgspec.json.decode((await client.request("GET", "/_/api/v1/blobs?prefix=a")).body)
         assert [item["path"] for item in live["items"]] == ["a/1", *paths[2:5]] and live["next_cursor"] is None
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize(
     "query", ["limit=0", "limit=1001", "limit=x", "limit=%D9%A1", "cursor=!", "cursor=gA", "include_deleted=maybe",
               "prefix=%ff", "prefix=a%00", "limit=1&limit=2", "prefix=" + "a" * 1025]
 )  # fmt: skip
-def test_a_bad_argument_of_a_list_is_named(way: str, query: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_bad_argument_of_a_list_is_named(http_server: str, query: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         reply = await client.request("GET", f"/_/api/v1/blobs?{query}")
         assert (reply.status, error_code(reply.body)) == (400, "InvalidArgument")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize(
@@ -306,9 +306,9 @@ def test_a_bad_argument_of_a_list_is_named(way: str, query: str) -> None:
      (DiskFull("full"), 507, "failed"), (ValueError("a bug"), 500, None)],
 )  # fmt: skip
 def test_an_error_reports_whether_anything_was_written(
-    way: str, failure: Exception, status: int, outcome: str | None
+    http_server: str, failure: Exception, status: int, outcome: str | None
 ) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.failure = failure
         put = await client.request("PUT", BLOBS + "a", b"x")
         assert (put.status, put.headers.get("x-amberio-outcome")) == (status, outcome)
@@ -317,11 +317,11 @@ def test_an_error_reports_whether_anything_was_written(
         rig.node.failure = None
         assert (await client.request("PUT", BLOBS + "a", b"x")).status == 201
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_health_nodes_and_slots_are_answered(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_health_nodes_and_slots_are_answered(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         health = await client.request("GET", "/_/api/v1/healthz")
         assert msgspec.json.decode(health.body) == {
             "status": "ok", "node_id": "n1", "cluster_id": "c0ffee", "incarnation": 7,
@@ -336,11 +336,11 @@ def test_health_nodes_and_slots_are_answered(way: str) -> None:
         }  # fmt: skip
         assert (await client.request("GET", "/_/api/v1/slots/resolve")).status == 400
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_metrics_count_requests_by_operation_and_status(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_metrics_count_requests_by_operation_and_status(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", b"hello")
         await client.request("GET", BLOBS + "b")
         text = (await client.request("GET", "/_metrics")).body.decode()
@@ -349,4 +349,4 @@ def test_metrics_count_requests_by_operation_and_status(way: str) -> None:
         assert 'amberio_http_received_bytes_total{operation="put"} 5.0' in text
         assert "amberio_http_in_flight 1.0" in text and "process_resident_memory_bytes" in text
 
-    run(way, story)
+    run(http_server, scenario)

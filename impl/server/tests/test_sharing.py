@@ -11,7 +11,7 @@ from impl.errors import ConfigError
 from impl.protocol.placement import Site
 from impl.server.sharing import SECRET_VARIABLE, share, with_data
 
-WANTED = Wanted("edge", (Site("n1", "n1"), Site("n2", "n2")), 2, 2, 64)
+WANTED = Wanted("frontend", (Site("n1", "n1"), Site("n2", "n2")), 2, 2, 64)
 CLUSTER = understood(record_of(WANTED), WANTED)
 KEYS = {"access_key_id": "AKIAHUSH", "secret_access_key": "hush-hush"}
 TREE: dict[str, Any] = {
@@ -22,7 +22,7 @@ TREE: dict[str, Any] = {
         ]
     },
     "auth": {"cluster_secret": "hush-hush-hush"},
-    "registry": {"backend": "redis", "namespace": "edge", "redis": {"password": "hush-too"}},
+    "registry": {"backend": "redis", "namespace": "frontend", "redis": {"password": "hush-too"}},
     "archive": {"archive_type": "s3", "s3": {"bucket": "b", "credentials": KEYS}},
     "s3": {"credentials_file": "keys.yaml"},
     "limits": {"requests_max": 7},
@@ -47,7 +47,7 @@ def test_a_secret_that_is_missed_is_named_and_one_that_is_there_is_used() -> Non
         f"${{{name}}}: this environment variable is not set; export it" in str(raised.value) for name in variables
     )
     settings = settings_of(configuration, {SECRET_VARIABLE: "our-secret", **dict.fromkeys(variables, "mine")}, "shared")
-    assert settings.auth.cluster_secret == "our-secret" and settings.registry.namespace == "edge"
+    assert settings.auth.cluster_secret == "our-secret" and settings.registry.namespace == "frontend"
 
 
 def test_a_variable_travels_by_its_name() -> None:

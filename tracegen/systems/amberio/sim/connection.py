@@ -1,6 +1,6 @@
 """A client's connection to a simulated node, with latency in both directions.
 
-It does not use HTTP: a request goes straight to the operation that the server's routes give for it. Failures look as
+A request goes to the node's router without being serialised. Failures look as
 they do to a real client: NotSent is raised only if the request never reached the node.
 """
 
@@ -10,8 +10,7 @@ from urllib.parse import unquote
 
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.systems.amberio.sim.node import CUT, LATE, settle
-from tracegen.systems.amberio.sim.transfer import draw_transfer
+from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.workload.native import BLOBS
 
 if TYPE_CHECKING:
@@ -42,23 +41,21 @@ class SimConnection:
         if not node.is_serving:
             raise NotSent(f"{name} refuses connections")
         transfer = draw_transfer(cluster.pace)
-        asked = node.ask(method, target, headers, body, transfer)
+        node.accept(request := SimRequest(method, target, headers, body, transfer))
         if transfer.cuts_short(body):
             raise NotSent(f"the client hung up before {name} had the whole body")
-        late = cluster.loop.call_at(end_s, settle, asked, LATE)
-        answered = await asked
+        late = cluster.loop.call_at(end_s, request.resolve, "late")
+        response = await request.result
         late.cancel()
-        if method == "PUT" and body is not None and isinstance(answered, tuple) and answered[0].status in STORED:
-            cluster.acknowledged(target, body, is_encrypted="x-amz-server-side-encryption" in dict(answered[0].headers))
+        if method == "PUT" and body is not None and isinstance(response, Response) and response.status in STORED:
+            cluster.acknowledged(target, body, is_encrypted=b"x-amz-server-side-encryption" in response.headers)
         latency_s = cluster.client_latency_s()
-        if answered is LATE or cluster.loop.time() + latency_s > end_s:
+        if response == "late" or cluster.loop.time() + latency_s > end_s:
             raise Lost(f"{name} did not answer within {deadline_s:g} s")
-        if answered is CUT or isinstance(answered, str):
+        if isinstance(response, str):
             raise Lost(f"the connection to {name} broke")
         await cluster.loop.sleep(latency_s)
-        response, content = answered
-        named = {name.lower().encode(): value.encode("latin-1") for name, value in response.headers}
-        return Response(response.status, named, content)
+        return response
 
     def close(self) -> None:
         return None

@@ -4,17 +4,17 @@ import asyncio
 import contextvars
 import math
 import random
-import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, Literal, NoReturn, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 import msgspec
 import structlog
 
 from impl.access.credentials import KeyRing
-from impl.api.http.exchange import Operation, Request, Response, respond_to
-from impl.api.http.routes import HotRoutes, Route
+from impl.api.http.frontend import Frontend
+from impl.api.http.router import Router
+from impl.api.monitoring.metrics import HttpMetrics
 from impl.archive.bucket import Bucket
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
@@ -41,9 +41,9 @@ from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom, SimSpace
+from tracegen.systems.amberio.sim.http import SimRequest
 from tracegen.systems.amberio.sim.inside import Inside, digests_in, part_in
 from tracegen.systems.amberio.sim.settings import KEYS
-from tracegen.systems.amberio.sim.transfer import AT_ONCE, Transfer
 
 MOMENT_S: Final = 1e-6
 HALF_DONE_WRITES_MAX: Final = 8
@@ -54,16 +54,6 @@ ENDLESS: Final = ("BackgroundTask._repeat", "Channel.keep", "Peers._watch")
 """The tasks that run as long as their node does."""
 
 Result = TypeVar("Result")
-CUT: Final = "cut"
-LATE: Final = "late"
-Answered = tuple[Response, bytes] | Literal["cut", "late"]
-"""An answer with its whole body, or why there is none: the connection was cut, or the client has timed out."""
-
-
-def settle(asked: "asyncio.Future[Answered]", answered: Answered) -> None:
-    """Give a client the outcome of its request, unless it has one already."""
-    if not asked.done():
-        asked.set_result(answered)
 
 
 class _Incarnation:
@@ -80,13 +70,11 @@ class _Incarnation:
         self.context.run(OWNER.set, self.owner)
         self.ended: asyncio.Future[None] = loop.create_future()
         self.server: Server | None = None
-        self.routes: Callable[[Request], Operation | None]
-        self.all_routes: tuple[Route, ...] = ()
+        self.router: Router
         self.is_draining = False
         self.errors_until_s = 0.0
         self.marks: Mapping[str, int] = {}
-        self.serving: dict[int, asyncio.Task[None]] = {}
-        self.asked: dict[int, asyncio.Future[Answered]] = {}
+        self.serving: dict[SimRequest, asyncio.Task[None]] = {}
 
     @asynccontextmanager
     async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
@@ -158,7 +146,6 @@ class SimNode:
         self._draw = draw
         self._random = SimRandom(draw)
         self._now: _Incarnation | None = None
-        self._request_ids = 0
         self._removed_s = -math.inf
         self._spaces = {each.path: SimSpace(disk.at(each.path)) for each in settings.node(name).disks}
         for directory in self._spaces:
@@ -208,8 +195,7 @@ class SimNode:
         now.server = server
         now.marks = Inside(server.runtime).marks_on_disk
         self.check_marks()
-        now.all_routes = server.routes if self.is_guarded else (*server.services.native.routes(), *server.routes)
-        now.routes = HotRoutes(now.all_routes)
+        now.router = self._router(server)
         self._loop.create_task(self._watch(now, server), context=now.context.copy())
 
     def kill(self, *, power_cut: bool) -> int:
@@ -353,8 +339,8 @@ class SimNode:
             now.server.runtime.abandon()
         self._buried.append(now)
         self._now = None
-        for asked in now.asked.values():
-            settle(asked, CUT)
+        for request in now.serving:
+            request.resolve("cut")
         if not now.ended.done():
             now.ended.set_result(None)
 
@@ -366,25 +352,17 @@ class SimNode:
 
     # -- for clients
 
-    def ask(
-        self,
-        method: str,
-        target: str,
-        headers: Sequence[tuple[str, str]],
-        body: bytes | None,
-        transfer: Transfer = AT_ONCE,
-    ) -> "asyncio.Future[Answered]":
-        """Start a request on this node, in a context of its own. The future is done with its answer, or without."""
+    def accept(self, request: SimRequest) -> None:
+        """Start to serve a request, in a context of its own."""
         now = self._now
         assert now is not None and now.server is not None
-        self._request_ids += 1
-        asked = now.asked[self._request_ids] = self._loop.create_future()
-        request = _request(f"{self.name}-{self._request_ids}", method, target, headers)
-        if body is not None:
-            request.body = now.context.run(transfer.send, body)
-        serving = self._serve(now, now.server, self._request_ids, request, transfer)
-        now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context.copy())
-        return asked
+
+        async def serve() -> None:
+            now.router.frontend.tick()
+            await request.serve(now.router)
+            del now.serving[request]
+
+        now.serving[request] = self._loop.create_task(serve(), context=now.context.copy())
 
     async def run(self, work: Coroutine[Any, Any, Result]) -> Result | None:
         """Run a coroutine as part of the present incarnation; None if that ends first."""
@@ -394,7 +372,7 @@ class SimNode:
     def under_way(self) -> list[str]:
         """The requests that this node is still working on, whether or not a client still waits."""
         now = self._now
-        return [] if now is None else [f"{self.name}: request {number}" for number in now.serving]
+        return [] if now is None else [f"{self.name}: {request}" for request in now.serving]
 
     def inside(self) -> Inside | None:
         """A look inside the node; None unless it is running."""
@@ -457,32 +435,17 @@ class SimNode:
             if not use.is_archived or not self.settings.archive.evict_above_bytes:
                 self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
 
-    async def _serve(
-        self, now: _Incarnation, server: Server, number: int, request: Request, transfer: Transfer
-    ) -> None:
-        asked = now.asked[number]
-        request.received_ms = self.clock.now_ms()
-        response = await respond_to(request, self._operation(now, request))
-        server.runtime.flush()  # events must be written before the answer that depends on them
-        content = response.body
-        try:
-            if not isinstance(content, bytes):
-                content = await transfer.take(content)
-        except AmberioError:
-            settle(asked, CUT)  # the answer's head has been sent, so an error can no longer be reported
-        else:
-            settle(asked, (response, content))
-        finally:
-            del now.serving[number], now.asked[number]
-
-    def _operation(self, now: _Incarnation, request: Request) -> Operation:
-        found = now.routes(request)
-        if found is None:
-            for route in now.all_routes:
-                if re.fullmatch(route.pattern, request.path) and request.method in route.operations:
-                    return route.operations[request.method]
-            raise AssertionError(f"no route for {request.method} {request.path}")
-        return found
+    def _router(self, server: Server) -> Router:
+        frontend = Frontend(
+            observer=HttpMetrics(),
+            clock=self.clock,
+            limits=self.settings.limits.http,
+            documents=server.services.documents,
+            before_bytes=server.runtime.flush,
+            request_id_prefix=f"{self.name}-{server.runtime.node.incarnation}-",
+        )
+        routes = server.routes if self.is_guarded else (*server.services.native.routes(), *server.routes)
+        return Router(routes, frontend, render_error=server.services.s3.render_http_error)
 
 
 class _InlineWorkers:
@@ -505,9 +468,3 @@ class _NoTargets:
 
 def _function_of(task: "asyncio.Task[Any]") -> str:
     return getattr(task.get_coro(), "__qualname__", "")
-
-
-def _request(request_id: str, method: str, target: str, headers: Sequence[tuple[str, str]]) -> Request:
-    path, _, query = target.partition("?")
-    named = {name.lower().encode(): value.encode("latin-1") for name, value in headers}
-    return Request(method, path, query, named, request_id)

@@ -7,41 +7,41 @@ import pytest
 from impl.api.http.body import HIGH_BYTES
 from impl.api.native.api import HEALTH
 from impl.api.native.rights import BLOBS
-from impl.api.tests.rig import Client, Rig, both_ways, refusal, request_bytes, run
+from impl.api.tests.rig import Client, Rig, both_servers, refusal, request_bytes, run
 from impl.config.limits import HttpLimits
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
-pytestmark = both_ways
+pytestmark = both_servers
 
 
 async def later(rig: Rig, seconds: float) -> None:
     """Advance the clock and run a sweep."""
     rig.clock.ahead_s += seconds
-    rig.edge.tick()
+    rig.frontend.tick()
     await asyncio.sleep(0)
 
 
-def test_headers_that_do_not_come_end_the_request(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_headers_that_do_not_come_end_the_request(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost:".encode())
-        await until(lambda: any(connection._reader.in_head for connection in rig.connections))
+        await until(lambda: any(connection.stream.in_head for connection in rig.connections))
         await later(rig, 15)
         client.send(b" t\r\n")  # an occasional byte does not help
         await asyncio.sleep(0.02)
         await later(rig, 6)
         assert refusal(await client.reply()) == (408, "RequestTimeout")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 @pytest.mark.parametrize("size_bytes", [10, LARGE_BYTES], ids=["small", "large"])
-def test_a_body_that_stops_coming_ends_the_request_and_writes_nothing(way: str, size_bytes: int) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_body_that_stops_coming_ends_the_request_and_writes_nothing(http_server: str, size_bytes: int) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", bytes(size_bytes))[:-1])
-        await until(lambda: any(connection._reader.in_body for connection in rig.connections))
+        await until(lambda: any(connection.exchange for connection in rig.connections))
         await asyncio.sleep(0.02)
         await later(rig, 29)
         assert not client.reader._buffer  # type: ignore[attr-defined]
@@ -49,11 +49,11 @@ def test_a_body_that_stops_coming_ends_the_request_and_writes_nothing(way: str, 
         assert refusal(await client.reply()) == (408, "RequestTimeout")
         assert not rig.node.heads
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_slow_body_that_keeps_coming_is_read_to_its_end(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_slow_body_that_keeps_coming_is_read_to_its_end(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         whole = request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))
         for at in range(0, len(whole), 30_000):
             client.send(whole[at : at + 30_000])
@@ -61,22 +61,22 @@ def test_a_slow_body_that_keeps_coming_is_read_to_its_end(way: str) -> None:
             await later(rig, 25)
         assert (await client.reply()).status == 201
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_connection_without_requests_is_closed_without_an_answer(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_connection_without_requests_is_closed_without_an_answer(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
         await later(rig, 70)
-        assert len(rig.edge.connections) == 1
+        assert len(rig.frontend.connections) == 1
         await later(rig, 6)
         assert await client.ends() == b""
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_request_that_takes_long_here_is_not_the_clients_fault(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_request_that_takes_long_here_is_not_the_clients_fault(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(8 * HIGH_BYTES)))  # enough that the server stops reading
         await until(lambda: bool(rig.node.calls))
@@ -85,22 +85,22 @@ def test_a_request_that_takes_long_here_is_not_the_clients_fault(way: str) -> No
         rig.node.gate.set()
         assert (await client.reply()).status == 201
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_client_that_does_not_read_its_answer_is_cut_off(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_client_that_does_not_read_its_answer_is_cut_off(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", bytes(64 * 1024 * 1024))
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         client.send(request_bytes("GET", BLOBS + "a"))
-        await until(lambda: any(connection._writing_paused for connection in rig.connections))
+        await until(lambda: any(not connection.writable.done() for connection in rig.connections))
         await later(rig, 59)
-        assert rig.edge.connections
+        assert rig.frontend.connections
         await later(rig, 61)
-        await until(lambda: not rig.edge.connections and rig.edge.in_flight == 0)
+        await until(lambda: not rig.frontend.connections and rig.frontend.in_flight == 0)
         assert rig.node.bodies_closed == 1
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 class TricklingTransport:
@@ -119,9 +119,9 @@ class TricklingTransport:
 
 @pytest.mark.parametrize(("bytes_a_second", "is_cut"), [(1, True), (15, True), (20, False)])
 def test_a_client_that_takes_its_answer_bit_by_bit_must_take_enough(
-    way: str, bytes_a_second: int, is_cut: bool
+    http_server: str, bytes_a_second: int, is_cut: bool
 ) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         (connection,) = rig.connections
         transport, connection._transport = connection._transport, TricklingTransport()  # type: ignore[assignment]
         trickling = connection._transport
@@ -134,17 +134,19 @@ def test_a_client_that_takes_its_answer_bit_by_bit_must_take_enough(
         connection._transport = transport
         connection.resume_writing()
 
-    run(way, story, HttpLimits(slow_bytes_min=1000))
+    run(http_server, scenario, HttpLimits(slow_bytes_min=1000))
 
 
 @pytest.mark.parametrize(("bytes_a_second", "is_cut"), [(1, True), (30, True), (40, False)])
-def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(way: str, bytes_a_second: int, is_cut: bool) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(
+    http_server: str, bytes_a_second: int, is_cut: bool
+) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         whole = request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))
         client.send(whole[:200])
-        await until(lambda: any(connection._reader.in_body for connection in rig.connections))
+        await until(lambda: any(connection.exchange for connection in rig.connections))
         (connection,) = rig.connections
-        stream = connection._reader.stream
+        stream = connection.exchange.stream if connection.exchange else None
         assert stream is not None
         await until(lambda: stream.waited_for)
         await later(rig, 0)
@@ -164,31 +166,31 @@ def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(way: str, bytes_a_se
             client.send(bytes(LARGE_BYTES - sent))
             assert (await client.reply()).status == 201
 
-    run(way, story, HttpLimits(slow_bytes_min=1000))
+    run(http_server, scenario, HttpLimits(slow_bytes_min=1000))
 
 
-def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", None, {"Content-Length": "100001"}))
         assert refusal(await client.reply()) == (413, "TooLarge")
         for _ in range(14):
-            assert len(rig.edge.connections) == 1
+            assert len(rig.frontend.connections) == 1
             (connection,) = rig.connections
-            before_s = connection._progress_s
+            before_s = connection._received_s
             await later(rig, 1)
             client.send(b"more")
-            await until(lambda: connection._progress_s > before_s)  # noqa: B023
+            await until(lambda: connection._received_s > before_s)  # noqa: B023
         await later(rig, 1.5)
         assert connection._transport.is_closing()
 
-    run(way, story, HttpLimits(object_bytes_max=100_000))
+    run(http_server, scenario, HttpLimits(object_bytes_max=100_000))
 
 
-def test_a_connection_that_cannot_be_checked_ends_and_the_others_have_their_limits(way: str) -> None:
+def test_a_connection_that_cannot_be_checked_ends_and_the_others_have_their_limits(http_server: str) -> None:
     def fail() -> None:
         raise ZeroDivisionError("a bug")
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
         (broken,) = rig.connections
         broken.check_deadlines = fail  # type: ignore[method-assign]
@@ -198,11 +200,11 @@ def test_a_connection_that_cannot_be_checked_ends_and_the_others_have_their_limi
             assert await second.ends() == b""
             assert await client.ends() == b""
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_time_limits_outlast_an_unexpected_error(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_time_limits_outlast_an_unexpected_error(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
         assert (await client.request("GET", HEALTH)).status == 200
         now_ms, rig.clock.now_ms = rig.clock.now_ms, lambda: 1 << 80  # type: ignore[method-assign]  # no date
@@ -211,11 +213,11 @@ def test_time_limits_outlast_an_unexpected_error(way: str) -> None:
         rig.clock.ahead_s += 76
         assert await client.ends() == b""
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_client_that_reads_slowly_is_not_cut_off(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_client_that_reads_slowly_is_not_cut_off(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         size_bytes = 8 * 1024 * 1024
         await client.request("PUT", BLOBS + "a", bytes(size_bytes))
         client.send(request_bytes("GET", BLOBS + "a"))
@@ -226,4 +228,4 @@ def test_a_client_that_reads_slowly_is_not_cut_off(way: str) -> None:
             await later(rig, 55)
         assert (await client.request("GET", HEALTH)).status == 200
 
-    run(way, story)
+    run(http_server, scenario)

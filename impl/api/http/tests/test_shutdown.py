@@ -7,17 +7,17 @@ import pytest
 
 from impl.api.native.api import HEALTH
 from impl.api.native.rights import BLOBS
-from impl.api.tests.rig import Client, Rig, both_ways, request_bytes, run
+from impl.api.tests.rig import Client, Rig, both_servers, request_bytes, run
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
-pytestmark = both_ways
+pytestmark = both_servers
 
 
-def test_a_node_that_stops_finishes_its_requests_and_accepts_no_new_ones(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_node_that_stops_finishes_its_requests_and_accepts_no_new_ones(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         async with rig.client() as idle, rig.client() as second:
             assert (await idle.request("GET", HEALTH)).status == 200
             rig.node.gate.clear()
@@ -36,20 +36,20 @@ def test_a_node_that_stops_finishes_its_requests_and_accepts_no_new_ones(way: st
                 assert (reply.status, reply.headers["connection"]) == (201, "close")
             assert await draining == 0
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_health_checks_report_that_a_node_is_stopping(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_health_checks_report_that_a_node_is_stopping(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.api.draining = True
         reply = await client.request("GET", HEALTH)
         assert reply.status == 503 and "draining" in msgspec.json.decode(reply.body)["error"]["message"]
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_request_that_does_not_end_in_time_is_cut_when_the_node_stops(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_request_that_does_not_end_in_time_is_cut_when_the_node_stops(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1"))
         await until(lambda: bool(rig.node.calls))
@@ -57,4 +57,4 @@ def test_a_request_that_does_not_end_in_time_is_cut_when_the_node_stops(way: str
         with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
             await client.reader.readexactly(1)
 
-    run(way, story)
+    run(http_server, scenario)

@@ -9,7 +9,7 @@ from impl.api.http.body import HIGH_BYTES
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.native.api import HEALTH
 from impl.api.native.rights import BLOBS
-from impl.api.tests.rig import Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
+from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
 from impl.config.limits import HttpLimits
 from impl.errors import DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX
@@ -17,7 +17,7 @@ from impl.tests.waiting import run_in_idle_time, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
-pytestmark = both_ways
+pytestmark = both_servers
 
 
 # -- sizes
@@ -30,57 +30,57 @@ def padded(header_bytes: int) -> bytes:
     return f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\nx-pad: {pad}\r\n\r\n".encode()
 
 
-def test_headers_up_to_their_bound_are_read_and_beyond_it_refused(way: str) -> None:
+def test_headers_up_to_their_bound_are_read_and_beyond_it_refused(http_server: str) -> None:
     limits = HttpLimits(header_bytes_max=2000)
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(padded(2000))
         assert (await client.reply()).status == 200
         client.send(padded(2001))
         assert refusal(await client.reply()) == (431, "HeaderTooLarge")
         assert await client.ends() == b""
 
-    run(way, story, limits)
+    run(http_server, scenario, limits)
 
 
-def test_many_short_headers_are_bounded_like_a_long_one(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_many_short_headers_are_bounded_like_a_long_one(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\n".encode() + b"a: b\r\n" * 6000 + b"\r\n")
         assert refusal(await client.reply()) == (431, "HeaderTooLarge")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_header_line_without_an_end_is_bounded_too(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_header_line_without_an_end_is_bounded_too(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\nx-pad: ".encode())
         for _ in range(200):
             client.send(b"p" * 1000)
             await asyncio.sleep(0)
         assert refusal(await client.reply()) == (431, "HeaderTooLarge")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_long_url_is_refused(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_long_url_is_refused(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("GET", HEALTH + "?" + "q" * 9000))
         assert refusal(await client.reply()) == (400, "InvalidArgument")
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_body_over_its_bound_is_refused_before_it_is_sent(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_body_over_its_bound_is_refused_before_it_is_sent(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", None, {"Content-Length": "100001"}))
         assert refusal(await client.reply()) == (413, "TooLarge")
         assert not rig.node.calls
 
-    run(way, story, HttpLimits(object_bytes_max=100_000))
+    run(http_server, scenario, HttpLimits(object_bytes_max=100_000))
 
 
-def test_a_chunked_body_over_its_bound_is_refused_when_it_gets_there(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_chunked_body_over_its_bound_is_refused_when_it_gets_there(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         head = b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\nTransfer-Encoding: chunked\r\n\r\n"
         client.send(head + chunked([bytes(100_000)]))
         assert (await client.reply()).status == 201
@@ -88,17 +88,17 @@ def test_a_chunked_body_over_its_bound_is_refused_when_it_gets_there(way: str) -
         assert (await client.reply()).status == 413
         assert rig.node.heads["a"].generation == 1
 
-    run(way, story, HttpLimits(object_bytes_max=100_000))
+    run(http_server, scenario, HttpLimits(object_bytes_max=100_000))
 
 
-def test_a_client_sends_no_faster_than_its_body_is_read(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_client_sends_no_faster_than_its_body_is_read(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         size_bytes = 64 * 1024 * 1024
         client.send(request_bytes("PUT", BLOBS + "a", bytes(size_bytes)))
         await asyncio.sleep(0.2)
         (connection,) = rig.connections
-        stream = connection._reader.stream
+        stream = connection.exchange.stream if connection.exchange else None
         assert stream is not None
         # plus what the parser was holding when the limit was exceeded
         assert stream.received_bytes <= HIGH_BYTES + 512 * 1024
@@ -106,14 +106,14 @@ def test_a_client_sends_no_faster_than_its_body_is_read(way: str) -> None:
         assert (await client.reply()).status == 201
         assert rig.node.heads["a"].size_bytes == size_bytes
 
-    run(way, story)
+    run(http_server, scenario)
 
 
 # -- numbers
 
 
-def test_the_connection_that_is_idle_for_longest_makes_room_for_a_new_one(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_the_connection_that_is_idle_for_longest_makes_room_for_a_new_one(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         async with rig.client() as second, rig.client() as third:
             for one in (client, second, third, second):
                 assert (await one.request("GET", HEALTH)).status == 200
@@ -125,36 +125,38 @@ def test_the_connection_that_is_idle_for_longest_makes_room_for_a_new_one(way: s
                     assert await third.ends() == b""
                     assert (await second.request("GET", HEALTH)).status == 200
 
-    run(way, story, HttpLimits(connections_max=3))
+    run(http_server, scenario, HttpLimits(connections_max=3))
 
 
-def test_limits_that_are_reloaded_count_for_connections_that_are_open(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_limits_that_are_reloaded_count_for_connections_that_are_open(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
-        rig.edge.set_limits(HttpLimits(connections_max=1, object_bytes_max=1))
+        rig.frontend.set_limits(HttpLimits(connections_max=1, object_bytes_max=1))
         async with rig.client() as second:
             assert (await second.request("GET", HEALTH)).status == 200
             assert await client.ends() == b""
             assert (await second.request("PUT", BLOBS + "a", b"two")).status == 413
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_an_address_with_too_many_connections_loses_its_own(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_an_address_with_too_many_connections_loses_its_own(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
-        async with rig.client("127.0.0.2") as stranger, rig.client("127.0.0.2") as second:
-            assert {(await one.request("GET", HEALTH)).status for one in (stranger, second)} == {200}
+        async with rig.client("127.0.0.2") as other, rig.client("127.0.0.2") as second:
+            assert {(await one.request("GET", HEALTH)).status for one in (other, second)} == {200}
             async with rig.client("127.0.0.2") as third:
                 assert (await third.request("GET", HEALTH)).status == 200
-                assert await stranger.ends() == b""
+                assert await other.ends() == b""
                 assert (await client.request("GET", HEALTH)).status == 200
 
-    run(way, story, HttpLimits(connections_per_address_max=2))
+    run(http_server, scenario, HttpLimits(connections_per_address_max=2))
 
 
-def test_when_no_connection_is_idle_a_new_one_must_slow_down_except_for_health_checks_and_nodes(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_when_no_connection_is_idle_a_new_one_must_slow_down_except_for_health_checks_and_nodes(
+    http_server: str,
+) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1"))
         await until(lambda: bool(rig.node.calls))
@@ -172,11 +174,11 @@ def test_when_no_connection_is_idle_a_new_one_must_slow_down_except_for_health_c
         transport.write(b"hi")
         transport.close()
 
-    run(way, story, HttpLimits(connections_max=1), {"/rpc": take})
+    run(http_server, scenario, HttpLimits(connections_max=1), {"/rpc": take})
 
 
-def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_done(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_done(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         async with rig.client() as second, rig.client() as third:
             client.send(request_bytes("PUT", BLOBS + "a", b"1"))
@@ -193,16 +195,16 @@ def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_don
             assert {(await client.reply()).status, (await second.reply()).status} == {201}
             assert (await third.request("PUT", BLOBS + "c", b"1")).status == 201, "the connection goes on"
 
-    run(way, story, HttpLimits(requests_max=2))
+    run(http_server, scenario, HttpLimits(requests_max=2))
 
 
 def waiting_for_clients(rig: Rig) -> int:
     """How many requests wait for their clients to read or send more."""
-    return sum(connection.waiting_since_s is not None for connection in rig.connections)
+    return sum(each.exchange.waiting_since_s is not None for each in rig.connections if each.exchange)
 
 
-def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "huge", bytes(64 * 1024 * 1024))
         async with AsyncExitStack() as stack:
             greedy = [await stack.enter_async_context(rig.client("127.0.0.2")) for _ in range(4)]
@@ -212,31 +214,31 @@ def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(way: str) -> No
                 await until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
             assert (await greedy[3].request("GET", BLOBS + "a")).status == 503, "it has most requests itself"
             assert (await client.request("GET", BLOBS + "a")).status == 404
-            await until(lambda: len(rig.edge.connections) == 4)
-            assert waiting_for_clients(rig) == rig.edge.in_flight == 2, "one is enough"
+            await until(lambda: len(rig.frontend.connections) == 4)
+            assert waiting_for_clients(rig) == rig.frontend.in_flight == 2, "one is enough"
 
-    run(way, story, HttpLimits(requests_max=3))
+    run(http_server, scenario, HttpLimits(requests_max=3))
 
 
-def test_the_slowest_sender_loses_its_place_to_whoever_has_fewer_requests(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_the_slowest_sender_loses_its_place_to_whoever_has_fewer_requests(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         async with rig.client("127.0.0.2") as slowest, rig.client("127.0.0.2") as second:
             for number, sender in enumerate((slowest, second)):
                 whole = request_bytes("PUT", f"{BLOBS}{number}", bytes(LARGE_BYTES))
                 sender.send(whole[:200])
                 await until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
                 rig.clock.ahead_s += 1
-                rig.edge.tick()
+                rig.frontend.tick()
             assert (await client.request("PUT", BLOBS + "a", b"1")).status == 201
             assert refusal(await slowest.reply()) == (503, "SlowDown")
             second.send(whole[200:])
             assert (await second.reply()).status == 201
 
-    run(way, story, HttpLimits(requests_max=2))
+    run(http_server, scenario, HttpLimits(requests_max=2))
 
 
-def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         async with rig.client("127.0.0.2") as first, rig.client("127.0.0.2") as second:
             for number, writer in enumerate((first, second)):
@@ -246,13 +248,13 @@ def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(way: st
             rig.node.gate.set()
             assert {(await first.reply()).status, (await second.reply()).status} == {201}
 
-    run(way, story, HttpLimits(requests_max=2))
+    run(http_server, scenario, HttpLimits(requests_max=2))
 
 
 # -- memory
 
 
-def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: str) -> None:
+def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(http_server: str) -> None:
     count, response = 400, bytes(60_000)
     served = 0
 
@@ -261,11 +263,11 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
         served += 1
         return Response(200, (), response, len(response))
 
-    async def story() -> None:
-        async with serving(way, operation=Operation("large", serve)) as rig, rig.client() as client:
+    async def scenario() -> None:
+        async with serving(http_server, operation=Operation("large", serve)) as rig, rig.client() as client:
             client.reader._transport.pause_reading()  # type: ignore[attr-defined]
             client.send(request_bytes("GET", "/") * count)
-            await until(lambda: any(connection._writing_paused for connection in rig.connections))
+            await until(lambda: any(not connection.writable.done() for connection in rig.connections))
             begun = served
             await asyncio.sleep(0.05)
             (connection,) = rig.connections
@@ -275,14 +277,14 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
             for _ in range(count):
                 assert (await client.reply()).body == response
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
-def test_bodies_that_wait_to_be_read_have_one_bound_together(way: str) -> None:
+def test_bodies_that_wait_to_be_read_have_one_bound_together(http_server: str) -> None:
     clients, body_bytes, received_at_once_bytes = 20, 2 * HIGH_BYTES, 256 * 1024
     limits = HttpLimits(unread_bytes_max=HIGH_BYTES)
 
-    async def story(rig: Rig, client: Client) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         async with AsyncExitStack() as stack:
             rig.node.gate.clear()
             senders = [await stack.enter_async_context(rig.client()) for _ in range(clients)]
@@ -290,40 +292,40 @@ def test_bodies_that_wait_to_be_read_have_one_bound_together(way: str) -> None:
                 sender.send(request_bytes("PUT", f"{BLOBS}{number}", bytes(body_bytes)))
             await until(lambda: len(rig.node.calls) == clients)
             await asyncio.sleep(0.05)
-            assert rig.edge.unread.bytes < HIGH_BYTES + clients * 1.1 * received_at_once_bytes
+            assert rig.frontend.unread.bytes < HIGH_BYTES + clients * 1.1 * received_at_once_bytes
             rig.node.gate.set()
             assert {(await sender.reply()).status for sender in senders} == {201}
-        assert rig.edge.unread.bytes == 0
+        assert rig.frontend.unread.bytes == 0
 
-    run(way, story, limits)
+    run(http_server, scenario, limits)
 
 
 @pytest.mark.parametrize("fate", ["refused", "closed"])
-def test_a_body_that_nobody_reads_counts_no_longer_when_its_request_is_over(way: str, fate: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_body_that_nobody_reads_counts_no_longer_when_its_request_is_over(http_server: str, fate: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES)))
-        await until(lambda: rig.edge.unread.bytes > LARGE_BYTES)
+        await until(lambda: rig.frontend.unread.bytes > LARGE_BYTES)
         if fate == "closed":
             await client.close()
         rig.node.failure = DiskFull("no room")
         rig.node.gate.set()
         if fate == "refused":
             assert (await client.reply()).status == 507
-        await until(lambda: rig.edge.unread.bytes == 0)
+        await until(lambda: rig.frontend.unread.bytes == 0)
 
-    run(way, story)
+    run(http_server, scenario)
 
 
-def test_a_connection_is_read_again_after_a_full_body_was_refused(way: str) -> None:
-    async def story(rig: Rig, client: Client) -> None:
+def test_a_connection_is_read_again_after_a_full_body_was_refused(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(HIGH_BYTES)))
-        await until(lambda: rig.edge.unread.bytes > HIGH_BYTES)
+        await until(lambda: rig.frontend.unread.bytes > HIGH_BYTES)
         rig.node.failure = DiskFull("no room")
         rig.node.gate.set()
         assert (await client.reply()).status == 507
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\n\r\n".encode())
         assert (await client.reply()).status == 200
 
-    run(way, story)
+    run(http_server, scenario)

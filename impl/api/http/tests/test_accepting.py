@@ -34,18 +34,18 @@ def context(protocol: int) -> ssl.SSLContext:
 OURS, THEIRS = context(ssl.PROTOCOL_TLS_SERVER), context(ssl.PROTOCOL_TLS_CLIENT)
 
 
-Story = Callable[[Rig], Awaitable[None]]
-Run = Callable[[Story, HttpLimits, ssl.SSLContext | None], None]
+Scenario = Callable[[Rig], Awaitable[None]]
+Run = Callable[[Scenario, HttpLimits, ssl.SSLContext | None], None]
 
 
 @pytest.fixture(params=LOOPS)
 def run(request: pytest.FixtureRequest) -> Run:
     """Runs a story against a fresh node, on each event loop."""
 
-    def run_on_loop(story: Story, limits: HttpLimits, tls: ssl.SSLContext | None) -> None:
+    def run_on_loop(scenario: Scenario, limits: HttpLimits, tls: ssl.SSLContext | None) -> None:
         async def main() -> None:
-            async with serving("direct", limits, tls=tls) as rig:
-                await story(rig)
+            async with serving("httptools", limits, tls=tls) as rig:
+                await scenario(rig)
 
         with asyncio.Runner(loop_factory=LOOPS[request.param]) as runner:
             runner.run(main())
@@ -56,70 +56,70 @@ def run(request: pytest.FixtureRequest) -> Run:
 def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
     """A turn takes long when a node is busy, and whoever comes after the crowd waits for all of them."""
 
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         with ExitStack() as crowd:
             for _ in range(CROWD):
                 crowd.enter_context(socket.create_connection(("127.0.0.1", rig.listener.port)))
             turns = 0
-            while len(rig.edge.connections) < CROWD:
+            while len(rig.frontend.connections) < CROWD:
                 await asyncio.sleep(0)
                 turns += 1
             assert turns < CROWD / 4
 
-    run(story, HttpLimits(), None)
+    run(scenario, HttpLimits(), None)
 
 
 def test_clients_that_do_not_begin_their_handshake_make_room_for_others(run: Run) -> None:
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         async with rig.client() as first, rig.client() as second:
-            await until(lambda: len(rig.edge.connections) == 2)
+            await until(lambda: len(rig.frontend.connections) == 2)
             async with rig.client() as third:
                 assert await first.ends() == b""
                 async with rig.client(tls=THEIRS) as speaking:
                     assert (await speaking.request("GET", HEALTH)).status == 200
                     assert await second.ends() == b""
-                    assert len(rig.edge.connections) == 2
+                    assert len(rig.frontend.connections) == 2
                     assert not third.reader.at_eof()
 
-    run(story, HttpLimits(connections_max=2), OURS)
+    run(scenario, HttpLimits(connections_max=2), OURS)
 
 
 def test_an_address_is_limited_before_its_handshakes(run: Run) -> None:
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         async with rig.client(tls=THEIRS) as other, rig.client("127.0.0.2") as first, rig.client("127.0.0.2"):
-            await until(lambda: len(rig.edge.connections) == 3)
+            await until(lambda: len(rig.frontend.connections) == 3)
             async with rig.client("127.0.0.2"):
                 assert await first.ends() == b""
                 assert (await other.request("GET", HEALTH)).status == 200
 
-    run(story, HttpLimits(connections_per_address_max=2), OURS)
+    run(scenario, HttpLimits(connections_per_address_max=2), OURS)
 
 
 def test_a_handshake_has_a_time_limit(run: Run) -> None:
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         async with rig.client() as silent:
             assert await silent.ends() == b""
-            await until(lambda: not rig.edge.connections)
+            await until(lambda: not rig.frontend.connections)
 
-    run(story, HttpLimits(header_s=0.05), OURS)
+    run(scenario, HttpLimits(header_s=0.05), OURS)
 
 
 def test_a_handshake_that_fails_counts_no_longer(run: Run) -> None:
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         async with rig.client() as client:
-            await until(lambda: len(rig.edge.connections) == 1)
+            await until(lambda: len(rig.frontend.connections) == 1)
             client.send(request_bytes("GET", HEALTH))
             assert b"HTTP" not in await client.ends()
-            await until(lambda: not rig.edge.connections)
+            await until(lambda: not rig.frontend.connections)
 
-    run(story, HttpLimits(), OURS)
+    run(scenario, HttpLimits(), OURS)
 
 
 def test_the_port_serves_again_after_the_files_were_used_up(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(accepting, "RETRY_S", 0.01)
     monkeypatch.setattr(accepting, "log", log := CapturingLogger())
 
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         with socket.socket() as early:
             early.setblocking(False)
             with no_more_files():
@@ -129,7 +129,7 @@ def test_the_port_serves_again_after_the_files_were_used_up(run: Run, monkeypatc
             assert (await client.request("GET", HEALTH)).status == 200
             await client.close()
 
-    run(story, HttpLimits(), OURS)
+    run(scenario, HttpLimits(), OURS)
 
 
 @contextmanager
@@ -146,10 +146,10 @@ def no_more_files() -> Iterator[None]:
 
 
 def test_a_node_that_stops_does_not_wait_for_handshakes(run: Run) -> None:
-    async def story(rig: Rig) -> None:
+    async def scenario(rig: Rig) -> None:
         async with rig.client() as client:
-            await until(lambda: len(rig.edge.connections) == 1)
+            await until(lambda: len(rig.frontend.connections) == 1)
             assert await rig.listener.drain(10.0) == 0
             assert await client.ends() == b""
 
-    run(story, HttpLimits(), OURS)
+    run(scenario, HttpLimits(), OURS)

@@ -1,4 +1,4 @@
-"""The direct path and Tornado's handlers give the same answers: status, headers and body, on real nodes."""
+"""Both HTTP servers give the same responses: status, headers and body, on real nodes."""
 
 import json
 import re
@@ -18,10 +18,10 @@ Request = tuple[str, str, bytes | None, Mapping[str, str]]
 def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Nodes, Nodes]]:
     """Two clusters of one node each, which differ only in the HTTP path."""
     root: Path = tmp_path_factory.mktemp("ways")
-    direct = Nodes(root / "direct", 1)
-    tornado = Nodes(root / "tornado", 1, options=("--no-direct-path",))
-    with running(direct), running(tornado):
-        yield direct, tornado
+    httptools = Nodes(root / "httptools", 1)
+    tornado = Nodes(root / "tornado", 1, options=("--http-server=tornado",))
+    with running(httptools), running(tornado):
+        yield httptools, tornado
 
 
 WRITES: tuple[Request, ...] = (
@@ -90,9 +90,9 @@ def comparable(reply: Reply) -> tuple[int, dict[str, str], bytes]:
 
 def test_every_answer_is_the_same_on_both_ways(both: tuple[Nodes, Nodes]) -> None:
     for method, target, body, headers in (*WRITES, *READS, *OTHERS):
-        direct, tornado = (nodes.ask("n1", method, target, body, headers) for nodes in both)
-        assert comparable(direct) == comparable(tornado), (method, target[:100], headers)
+        httptools, tornado = (nodes.ask("n1", method, target, body, headers) for nodes in both)
+        assert comparable(httptools) == comparable(tornado), (method, target[:100], headers)
         for name in OF_THE_MOMENT:
-            assert (name in direct.headers) == (name in tornado.headers)
-        if direct.status >= 400 and method != "HEAD":
-            assert set(json.loads(direct.body)["error"]) == {"code", "message", "request_id"}
+            assert (name in httptools.headers) == (name in tornado.headers)
+        if httptools.status >= 400 and method != "HEAD":
+            assert set(json.loads(httptools.body)["error"]) == {"code", "message", "request_id"}

@@ -1,0 +1,101 @@
+"""What the connections of a node share: limits, counters, a coarse clock, and the list of them."""
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from email.utils import formatdate
+from typing import Final, Protocol
+
+import structlog
+
+from impl.api.http.admission import Admission, Admitted, InProgress
+from impl.api.http.body import Unread
+from impl.api.http.exchange import Request
+from impl.api.http.proxies import TrustedProxies
+from impl.config.limits import HttpLimits
+from impl.environment import Clock
+from impl.request_scope import DocumentBudget
+
+SWEEP_S: Final = 1.0
+
+log = structlog.get_logger(__name__)
+
+
+class Observer(Protocol):
+    """Notified of every response: `impl/api/monitoring/metrics.py` counts them and logs a sample."""
+
+    def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None: ...
+
+
+class OpenConnection(Admitted, Protocol):
+    """A connection that speaks HTTP or gRPC."""
+
+    def check_deadlines(self) -> None: ...
+    def drain(self) -> None: ...
+
+
+TakeOver = Callable[[asyncio.Transport, str, bytes], None]
+
+
+class Frontend:
+    """The state that all clients of a listener share, whether they speak HTTP or gRPC.
+
+    `before_bytes` runs before any byte of a response is sent: the trace events that the response depends on must be
+    written by then.
+    """
+
+    def __init__(
+        self,
+        *,
+        observer: Observer,
+        clock: Clock,
+        limits: HttpLimits,
+        documents: DocumentBudget,
+        before_bytes: Callable[[], None],
+        request_id_prefix: str,
+        proxies: TrustedProxies | None = None,
+    ) -> None:
+        self.documents = documents
+        self.proxies = proxies
+        self.observer = observer
+        self.clock = clock
+        self.limits = limits
+        self.before_bytes = before_bytes
+        self.http2: TakeOver | None = None
+        """Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
+        self.connections = Admission[OpenConnection](limits.connections_max, limits.connections_per_address_max)
+        self.unread = Unread(limits.unread_bytes_max)
+        self.requests = InProgress(limits.requests_max)
+        self.draining = False
+        self.now_s = 0.0
+        self.common_headers: tuple[tuple[str, str], ...] = ()
+        self._request_ids = itertools.count(1)
+        self._request_id_prefix = request_id_prefix
+        self.tick()
+
+    def set_limits(self, limits: HttpLimits) -> None:
+        """Apply these limits from now on, also to open connections."""
+        self.limits = limits
+        self.connections.set_bounds(limits.connections_max, limits.connections_per_address_max)
+        self.requests.requests_max = limits.requests_max
+        self.unread.bytes_max = limits.unread_bytes_max
+
+    @property
+    def in_flight(self) -> int:
+        """How many requests are in progress."""
+        return len(self.requests)
+
+    def next_request_id(self) -> str:
+        return f"{self._request_id_prefix}{next(self._request_ids):x}"
+
+    def tick(self) -> None:
+        """Called every SWEEP_S: updates the coarse clock and the Date header, and checks all deadlines."""
+        self.now_s = self.clock.monotonic_s()
+        self.common_headers = ("Date", formatdate(self.clock.now_ms() / 1000, usegmt=True)), ("Server", "amberio")
+        for connection in tuple(self.connections):
+            try:
+                connection.check_deadlines()
+            except Exception:  # the other connections must still be checked
+                log.exception("connection cut", reason="its time limits cannot be checked")
+                self.connections.leave(connection)
+                connection.abort()

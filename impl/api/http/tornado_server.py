@@ -1,0 +1,147 @@
+"""Serves a node's connections with `tornado.httpserver.HTTPServer`.
+
+Tornado parses requests, frames responses and keeps connections alive. It reads from the node's `Connection` instead of
+a socket of its own, so that TLS, the limits on connections, gRPC and the links between nodes share the port as they do
+with the accelerator. Unlike that, Tornado rejects chunk extensions and trailers.
+"""
+
+import asyncio
+import re
+import sys
+from collections.abc import Callable
+from typing import Final, cast
+
+from tornado.httpserver import HTTPServer
+from tornado.httputil import HTTPServerConnectionDelegate
+from tornado.ioloop import IOLoop
+from tornado.iostream import IOStream, StreamClosedError
+
+from impl.api.http.connection import Connection, HttpServer
+from impl.errors import MalformedRequest
+
+BUFFER_BYTES: Final = 64 * 1024
+"""The socket is not read while more than this waits for Tornado."""
+_TARGET: Final = re.compile(rb"\s*\S* ?(\S*)")
+_HOST: Final = re.compile(rb"(?i)\nhost:[ \t]*(\S*)")
+
+
+def tornado_server(delegate: HTTPServerConnectionDelegate) -> HttpServer:
+    """Tornado's server for this delegate. The limits on sizes are the node's, which can be reloaded."""
+    server = HTTPServer(delegate, max_body_size=sys.maxsize)
+
+    def serve(connection: Connection) -> "_Stream":
+        stream = _Stream(connection)
+        server.handle_stream(cast(IOStream, stream), ())
+        return stream
+
+    server.conn_params.header_timeout = None  # the connection has its own
+    return serve
+
+
+class _Stream:
+    """An `HttpStream` for the connection, and for Tornado the part of `IOStream` that its HTTP server uses."""
+
+    socket = None
+
+    def __init__(self, connection: Connection) -> None:
+        self.client_socket = self._connection = connection
+        self.io_loop = IOLoop.current()
+        self._buffer = bytearray()
+        self._reading: tuple[asyncio.Future[bytes], Callable[[], int]] | None = None
+        self._on_close: Callable[[], None] | None = None
+        self._in_request = False
+
+    # -- HttpStream
+
+    @property
+    def in_head(self) -> bool:
+        return self._connection.exchange is None and bool(self._buffer.lstrip(b"\r\n"))
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._in_request and not self._buffer
+
+    def addressed(self) -> tuple[bytes, bytes]:
+        target, host = _TARGET.match(self._buffer), _HOST.search(self._buffer)
+        return bytes(target[1]) if target else b"", bytes(host[1]) if host else b""
+
+    def feed(self, received: bytes) -> None:
+        self._buffer += received
+        if self._reading is not None:
+            future, available_bytes = self._reading
+            if size_bytes := available_bytes():
+                self._reading, self._in_request = None, True
+                future.set_result(bytes(self._buffer[:size_bytes]))
+                del self._buffer[:size_bytes]
+            elif self._connection.is_half_closed and not self.closed():
+                self._connection.input_ended()
+        self._connection.pause_reading(self._reading is None and len(self._buffer) > BUFFER_BYTES)
+
+    def unparsed(self) -> bytes:
+        return bytes(self._buffer)
+
+    def stop(self) -> None:
+        reading, self._reading, self._buffer = self._reading, None, bytearray()
+        if reading is not None and not reading[0].done():
+            reading[0].set_exception(StreamClosedError())
+        if self._on_close is not None:
+            self._on_close()
+
+    # -- IOStream
+
+    def read_until_regex(self, regex: bytes, max_bytes: int) -> "asyncio.Future[bytes]":
+        """Read the head of a request."""
+
+        def head_bytes() -> int:
+            found = re.search(regex, self._buffer)
+            end = found.end() if found else len(self._buffer)
+            line, _, headers = self._buffer[:end].partition(b"\n")
+            if error := self._connection.head_error(len(line), len(headers) - 2, headers.count(b"\n")):
+                self._connection.refuse(error)
+            return end if found and not error else 0
+
+        self._in_request = False
+        return self._read(head_bytes)
+
+    def read_until(self, delimiter: bytes, max_bytes: int) -> "asyncio.Future[bytes]":
+        """Read the size of a chunk."""
+
+        def line_bytes() -> int:
+            found = self._buffer.find(delimiter, 0, max_bytes)
+            if found < 0 and len(self._buffer) >= max_bytes:
+                self._connection.refuse(MalformedRequest(f"the size of a chunk has more than {max_bytes} bytes"))
+                del self._buffer[max_bytes:]
+            return 0 if found < 0 else found + len(delimiter)
+
+        return self._read(line_bytes)
+
+    def read_bytes(self, num_bytes: int, partial: bool = False) -> "asyncio.Future[bytes]":
+        return self._read(lambda: min(num_bytes, len(self._buffer)) if partial or len(self._buffer) >= num_bytes else 0)
+
+    def write(self, data: bytes) -> "asyncio.Future[None]":
+        if self._connection.exchange is None and not self.closed():  # Tornado's bare 400, which gives no reason
+            self._connection.refuse(MalformedRequest("this is not an HTTP/1.1 request"))
+        return self._connection.write(data)
+
+    def set_close_callback(self, callback: Callable[[], None] | None) -> None:
+        self._on_close = callback
+        if callback is not None:  # Tornado sets one when it has read the whole request
+            self._in_request = False
+
+    def set_nodelay(self, value: bool) -> None:
+        """The event loop's transports never delay."""
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def closed(self) -> bool:
+        return self._connection.is_closed
+
+    def _read(self, available_bytes: Callable[[], int]) -> "asyncio.Future[bytes]":
+        """The next bytes, as soon as `available_bytes` returns their number instead of 0."""
+        if self.closed():
+            raise StreamClosedError
+        future = asyncio.get_running_loop().create_future()
+        self._reading = future, available_bytes
+        self.feed(b"")
+        return future
