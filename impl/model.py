@@ -126,7 +126,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What a write did to the register, by write id: kept in the head, so that a retry returns the first outcome.
 
     `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
-    `content_type_crc32` covers the content type of a put; it is 0 in records of older servers.
+    `content_type_crc32` covers the content type of a put; it is 0 for other operations.
     `at_ms` is the time of the write, or that of the previous one if its clock was ahead: it never decreases.
     """
 
@@ -176,9 +176,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     All of this describes the path's current version, `version`; `older` has those before it, oldest first. If
     `deleted`, there is no etag and no body: the current version is a delete marker if `marker`; otherwise there is no
-    version at all, and the head is a tombstone. Rows from before there were attributes or versions still decode. If
-    `is_imported`, the current version's body is only in the archive, which held it under `etag` before this cluster
-    existed.
+    version at all, and the head is a tombstone. If `is_imported`, the current version's body is only in the archive,
+    which held it under `etag` before this cluster existed.
     """
 
     generation: int

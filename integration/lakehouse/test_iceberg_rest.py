@@ -1,6 +1,5 @@
 """The REST specification beyond commits. The messages are those that clients of the reference implementation expect."""
 
-import json
 from typing import Any
 
 from impl.services.catalog import maintenance
@@ -104,18 +103,10 @@ async def test_a_table_is_not_sent_again_until_it_changes(lake: Lake) -> None:
 
 
 @story
-async def test_a_warehouse_of_the_first_catalog_is_converted_once(lake: Lake) -> None:
+async def test_a_request_without_a_prefix_uses_the_bucket_named_warehouse(lake: Lake) -> None:
     await lake.bucket("warehouse")
-    await lake.put(
-        "warehouse/db/t/metadata/1.json",
-        json.dumps(await lake.metadata() | {"location": "s3://warehouse/db/t"}).encode(),
-    )
-    old = json.dumps({"levels": ["db"], "tables": {"t": "s3://warehouse/db/t/metadata/1.json"}}).encode()
-    await lake.put("/iceberg/warehouse/db", old)
-    await lake.ok(f"POST /{T}", setting(a="b"))  # without a prefix, it is this bucket
-    assert await lake.status("DELETE /namespaces/db") == 409
-    await lake.put("/iceberg/warehouse/db", old)  # as after a crash before its removal
-    assert (await Lake(lake).metadata(f"/{T}"))["properties"] == {"a": "b"}
+    await lake.ok("POST /namespaces", {"namespace": ["plain"]})
+    assert await lake.status("GET /warehouse/namespaces/plain") == 200
 
 
 @story

@@ -11,39 +11,24 @@ import pytest
 
 from impl.errors import AmberioError, DiskFull
 from impl.storage.sqlite import database, migrate
-from impl.storage.tests.old import make_old, old_registers, old_rows
+from impl.storage.tests.old import OLD, make_old, old_registers, old_rows
+from impl.storage.tests.rig import view_of
 from integration.support.cluster import Nodes, running
 from tracegen.backends.sim.vfs import SimDisk
 
 pytestmark = pytest.mark.gate
 
-COLUMNS_OF_FORMAT_1 = [
-    "path",
-    "slot",
-    "promised_round",
-    "promised_node",
-    "accepted_round",
-    "accepted_node",
-    "head",
-    "body",
-]
 LARGE = bytes(range(256)) * 40_000
 
 
-def to_format_1(file: Path) -> None:
-    """Remove from a database everything that was added after format 1."""
+def downgrade(file: Path) -> None:
+    """Remove the summaries from a database."""
     connection = apsw.Connection(str(file))
-    names = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
-    for (name,) in names:
-        if name not in ("node", "registers", "events"):
-            connection.execute(f"DROP TABLE {name}")
-    for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'index' AND sql != ''").fetchall():
-        connection.execute(f"DROP INDEX {name}")
-    for _, column, *_ in connection.execute("PRAGMA table_info(registers)").fetchall():
-        if column not in COLUMNS_OF_FORMAT_1:
-            connection.execute(f"ALTER TABLE registers DROP COLUMN {column}")
-    connection.execute("DELETE FROM node WHERE key NOT IN ('incarnation', 'rounds')")
-    connection.pragma("user_version", 1)
+    connection.execute(
+        "DROP INDEX objects; ALTER TABLE registers DROP summary; ALTER TABLE registers DROP summary_checksum;"
+        "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0"
+    )
+    connection.pragma("user_version", OLD)
     connection.close()
 
 
@@ -54,12 +39,12 @@ def test_nodes_go_on_with_the_data_of_an_older_version_and_not_if_they_are_told_
             assert nodes.put("n1", path, body).status == 201
         for name in nodes.names:
             assert nodes.stop(name) == 0
-            to_format_1(nodes.disk(name) / "registers.db")
+            downgrade(nodes.disk(name) / "registers.db")
 
         command = [sys.executable, "-m", "impl.server", "--config", str(nodes.config("n2")), "--node", "n2"]
         refused = subprocess.run([*command, "--no-migrate"], capture_output=True, text=True, timeout=30, check=False)
         assert refused.returncode == 2
-        assert "registers.db: has format 1" in refused.stderr and "without --no-migrate" in refused.stderr
+        assert f"registers.db: has format {OLD}" in refused.stderr and "without --no-migrate" in refused.stderr
 
         nodes.start()
         for path, body in bodies.items():
@@ -67,7 +52,7 @@ def test_nodes_go_on_with_the_data_of_an_older_version_and_not_if_they_are_told_
             assert (got.status, got.body == body) == (200, True)
         assert nodes.put("n2", "new", b"x").status == 201
         for name in nodes.names:
-            assert migrate.backup_of(nodes.disk(name) / "registers.db", 1).exists()
+            assert migrate.backup_of(nodes.disk(name) / "registers.db", OLD).exists()
             assert nodes.log(name).count('"migrated the data"') == 1
 
 
@@ -88,7 +73,7 @@ def test_a_simulated_disk_is_migrated_through_kills_and_power_cuts(tmp_path: Pat
         connection = database.open_database(file, vfs=disk.vfs)
         assert connection.pragma("user_version") == migrate.FORMAT
         for path, register in old_registers().items():
-            assert database.read_all(connection, [path]) == {path: register}
+            assert view_of(connection).read_all([path]) == {path: register}
         connection.close()
     finally:
         disk.close()
@@ -106,7 +91,7 @@ def test_a_simulated_disk_without_room_for_the_backup_keeps_its_format(tmp_path:
         disk.free_bytes = None
         connection = apsw.Connection(str(file), vfs=disk.vfs)
         connection.pragma("locking_mode", "exclusive")
-        assert connection.pragma("user_version") == 1
+        assert connection.pragma("user_version") == OLD
         connection.close()
         database.open_database(file, vfs=disk.vfs).close()
     finally:

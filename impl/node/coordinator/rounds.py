@@ -5,9 +5,6 @@ of its own. Those of life n are the numbers whose binary form ends in exactly n 
 then 4, 12, 20...). So no life reuses a round of an earlier one, even though the disk has forgotten them, and each life
 has a round above any other. Giving each life a range of its own (`life << 40`) would not do: an early life that climbs
 above other ballots would end up in the range of a later one.
-
-Before format 4 of the data, every number was used. A later life may therefore repeat rounds that a node used until
-then.
 """
 
 from impl.model import Ballot

@@ -20,7 +20,7 @@ from impl.node.limits import Timing
 from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import seen_by
 from impl.node.tests.test_lister import NODE
-from impl.storage.sqlite import entries
+from impl.storage.sqlite import scans as entries
 from impl.storage.store import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, preparing

@@ -20,7 +20,6 @@ from impl.services.catalog.entries import BLANK, DataFilter, Entry, Kind, Name, 
 from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchNamespace, NoSuchTable, NoSuchView
 from impl.services.catalog.files import Files, key_of
 from impl.services.catalog.job_files import JobFiles
-from impl.services.catalog.migration import migrate
 from impl.services.catalog.store import Transaction
 from impl.services.catalog.warehouse import Warehouse
 
@@ -38,7 +37,6 @@ class Resource:
     @classmethod
     async def find(cls, warehouse: Warehouse, kind: Kind, name: Name) -> "Resource":
         """Read what there is; this checks no right."""
-        await migrate(warehouse)
         store = warehouse.catalog.store
         above = [await store.get(warehouse.namespace_path(name[:depth])) or BLANK for depth in range(len(name))]
         resource = cls(warehouse, kind, name, tuple(above))

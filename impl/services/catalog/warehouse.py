@@ -45,7 +45,6 @@ class Catalog:
         self.node, self.clock, self.random = objects.writers.node, directory.clock, directory.random
         self.store = Store(Entry, self.node, self.clock, self.random)
         self.metrics = LakehouseMetrics(self.store.counts)
-        self.migrated: set[str] = set()
         self.copying = PathQueues()
         self._workers = workers
 

@@ -26,7 +26,7 @@ import xxhash
 from impl.model import Register
 from impl.storage.disk_labels import DiskEntry
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 REGISTERS: Final = "registers/"
 NODE: Final = "node"
 FLOORS: Final = "floors/"

@@ -1,6 +1,6 @@
-"""The SQLite database that holds a node's registers: queries, writes and errors. Blocking; for threads only.
+"""The SQLite database that holds a node's registers: opening, writes and errors. Blocking; for threads only.
 
-The schema and its migrations are in `migrate.py`.
+The schema and its migrations are in `migrate.py`, queries in `engine.py` and `scans.py`.
 
 All slots share one database: a commit costs one fsync whatever is in it, so requests of all slots can share it. Inline
 bodies are the last column of their row, on overflow pages that lists and digests never read.
@@ -9,7 +9,7 @@ bodies are the last column of their row, on overflow pages that lists and digest
 import contextlib
 import shutil
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -17,27 +17,20 @@ import apsw
 import msgspec
 
 from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
-from impl.model import NO_BALLOT, AcceptedPage, Ballot, Quarantine, Register, Unshipped, vacant
+from impl.model import NO_BALLOT, Ballot, Register, vacant
 from impl.storage.disk_labels import DiskEntry
-from impl.storage.engine import Batch, CorruptPages, CorruptRow, CorruptRows, DiskState, Loaded
+from impl.storage.engine import Batch, CorruptPages, DiskState
 from impl.storage.layout import replacement
-from impl.storage.listing import MARKER, TOMBSTONE
+from impl.storage.listing import TOMBSTONE
 from impl.storage.sqlite import log_end, pages
-from impl.storage.sqlite.migrate import CHECKED_PAGES, FORMAT, format_of, migrate
+from impl.storage.sqlite.migrate import FORMAT, format_of, migrate
 from impl.storage.sqlite.rows import (
     AGREED,
+    FRESH,
     PUT,
-    UNKNOWN_SLOT,
-    WITHOUT_BODY,
-    Row,
-    decode_quarantine,
-    each,
     row_of,
-    unbodied,
-    whole,
 )
 
-_ACCEPTED: Final = "SELECT path, slot, accepted_round, accepted_node FROM registers"
 WAL_PAGES_MAX: Final = 2000
 """Pages in the log before they are copied back: 8 MiB. Commits wait for that, and so do others on the same disk."""
 BUSY_MS: Final = 5000
@@ -81,7 +74,7 @@ def open_database(
         seen = format_of(connection, file, may_migrate)
         if seen == 0:
             connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
-        elif seen >= CHECKED_PAGES:
+        else:
             if connection.reserve_bytes() != pages.CHECKSUM_BYTES:
                 raise apsw.CorruptError("its header has rotted")  # which also records whether pages have checksums
             taken, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
@@ -174,7 +167,7 @@ def cut_log(connection: apsw.Connection) -> None:
 
 
 def write_batch(connection: apsw.Connection, batch: Batch) -> None:
-    """Write all of a batch but its agreed deletions (scans.py); within the caller's transaction."""
+    """Write all of a batch; within the caller's transaction."""
     if batch.puts:
         connection.executemany(PUT, [row_of(put.path, put.slot, put.register, put.is_tiered) for put in batch.puts])
     if batch.gone:
@@ -188,6 +181,12 @@ def write_batch(connection: apsw.Connection, batch: Batch) -> None:
     for row in batch.imported:
         connection.execute("INSERT OR REPLACE INTO imported VALUES (?, ?, ?, ?)", row)
     _write_state(connection, batch)
+    if batch.agreed:
+        connection.executemany(
+            f"UPDATE registers SET deletion = deletion + {AGREED[TOMBSTONE] - TOMBSTONE} "
+            f"WHERE path = ? AND deletion IN ({FRESH}) AND accepted_round = ? AND accepted_node = ?",
+            [(path, ballot.round, ballot.node) for path, ballot in batch.agreed],
+        )
 
 
 def _write_state(connection: apsw.Connection, batch: Batch) -> None:
@@ -235,127 +234,3 @@ def read_events(connection: apsw.Connection) -> Iterator[tuple[int, bytes]]:
     for last, lines in connection.execute("SELECT number, events FROM events ORDER BY number"):
         group = bytes(lines).split(b"\n")
         yield from enumerate(group, last - len(group) + 1)
-
-
-def last_event(connection: apsw.Connection) -> int:
-    """The number of the last event that this incarnation committed; 0 if there is none."""
-    ((number,),) = connection.execute("SELECT max(number) FROM events")
-    return int(number or 0)
-
-
-def read_all(connection: apsw.Connection, paths: Sequence[str]) -> dict[str, Register]:
-    """The registers of those paths that have a row; raises CorruptRows."""
-    query = f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path IN ({', '.join('?' * len(paths))})"
-    return dict(map(whole, connection.execute(query, paths).fetchall()))
-
-
-def accepted(connection: apsw.Connection) -> Iterator[tuple[int, str]]:
-    """Each register that has accepted something: its slot, and the ballot's round and node and the path as one text."""
-    return connection.execute(
-        "SELECT slot, accepted_round || ' ' || accepted_node || ' ' || path FROM registers WHERE accepted_node <> ''"
-    )
-
-
-def accepted_page(connection: apsw.Connection, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-    """The ballots accepted in these slots, among the next `limit` registers of all slots; in byte order of paths."""
-    wanted = frozenset(slots)
-    rows = list(connection.execute(f"{_ACCEPTED} WHERE path > ? ORDER BY path LIMIT ?", (after or "", limit)))
-    ballots = [(path, Ballot(number, node)) for path, slot, number, node in rows if slot in wanted and node]
-    return AcceptedPage(ballots, rows[-1][0] if len(rows) == limit else None)
-
-
-def unshipped(connection: apsw.Connection, after: tuple[int, str], limit: int) -> list[Unshipped]:
-    """The next registers that wait to be shipped, oldest write first; `after` is a time and a path."""
-    rows = connection.execute(
-        "SELECT unshipped_since_ms, path, slot, unshipped_bytes FROM registers INDEXED BY unshipped "
-        "WHERE unshipped_since_ms IS NOT NULL AND (unshipped_since_ms, path) > (?, ?) "
-        "ORDER BY unshipped_since_ms, path LIMIT ?",
-        (*after, limit),
-    )
-    return [Unshipped(*row) for row in rows]
-
-
-def waiting(connection: apsw.Connection) -> tuple[int, int, int]:
-    """The number of registers that wait to be shipped, their size in bytes, and the number of those set aside."""
-    ((count, size_bytes),) = connection.execute(
-        "SELECT COUNT(*), TOTAL(unshipped_bytes) FROM registers INDEXED BY unshipped "
-        "WHERE unshipped_since_ms IS NOT NULL"
-    )
-    ((refused,),) = connection.execute(
-        "SELECT COUNT(*) FROM registers INDEXED BY quarantined WHERE quarantined IS NOT NULL"
-    )
-    return int(count), int(size_bytes), int(refused)
-
-
-def quarantined(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-    """The next paths whose heads the archive refuses, each with the reason."""
-    rows = connection.execute(
-        "SELECT path, quarantined FROM registers INDEXED BY quarantined "
-        "WHERE quarantined IS NOT NULL AND path > ? ORDER BY path LIMIT ?",
-        (after, limit),
-    )
-    return [(path, decode_quarantine(encoded)) for path, encoded in rows]
-
-
-def unfinalized(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, int]]:
-    """The next paths whose archived generation is not finalized, each with that generation."""
-    rows = connection.execute(
-        "SELECT path, archived FROM registers INDEXED BY unfinalized "
-        "WHERE archived > 0 AND is_finalized = 0 AND path > ? ORDER BY path LIMIT ?",
-        (after, limit),
-    )
-    return [(path, archived) for path, archived in rows]
-
-
-def imported_part(connection: apsw.Connection, path: str, etag: str, part: int) -> str | None:
-    """The digest of a part of an imported body, if it was read before."""
-    row = connection.execute(
-        "SELECT digest FROM imported WHERE path = ? AND etag = ? AND part = ?", (path, etag, part)
-    ).fetchone()
-    return None if row is None else str(row[0])
-
-
-def imported_among(connection: apsw.Connection, digests: Collection[str]) -> list[tuple[str, str]]:
-    """The paths and digests of the parts of imported bodies that have one of these digests. Reads the whole table."""
-    rows = connection.execute("SELECT path, digest FROM imported")
-    return sorted({(str(path), str(digest)) for path, digest in rows if digest in digests})
-
-
-def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
-    """The next `limit` rows after a path, each verified as far as it is read."""
-    columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)
-    rows = connection.execute(f"SELECT {columns} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit))
-    return _loaded(rows, load)
-
-
-def tombstones(connection: apsw.Connection, after: str, limit: int) -> list[Loaded | CorruptRow]:
-    """The next `limit` tombstones after a path, found by the indexes of deletions."""
-    rows = connection.execute(
-        f"SELECT {WITHOUT_BODY} FROM registers WHERE path IN ("
-        "SELECT path FROM registers INDEXED BY fresh_deletions "
-        f"WHERE deletion IN ({TOMBSTONE}, {MARKER}) AND deletion = {TOMBSTONE} AND path > ?1 UNION ALL "
-        "SELECT path FROM registers INDEXED BY agreed "
-        f"WHERE deletion IN ({AGREED[TOMBSTONE]}, {AGREED[MARKER]}) AND deletion = {AGREED[TOMBSTONE]} AND path > ?1 "
-        "ORDER BY path LIMIT ?2) ORDER BY path",
-        (after, limit),
-    )
-    return _loaded(rows, unbodied)
-
-
-def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | CorruptRow]:
-    found: list[Loaded | CorruptRow] = []
-    for row in rows:
-        try:
-            path, register = load(row)
-        except CorruptRows as error:
-            found += error.rows
-        else:
-            size_bytes = sum(len(column) for column in row if isinstance(column, bytes))
-            found.append(Loaded(path, row[6], register, size_bytes))
-    return found
-
-
-def of_slot(connection: apsw.Connection, slot: int) -> Iterator[tuple[str, Register]]:
-    """The registers of one slot, without bodies, in byte order of their paths; raises CorruptRows."""
-    query = f"SELECT {WITHOUT_BODY} FROM registers WHERE slot IN (?, {UNKNOWN_SLOT}) ORDER BY path"
-    return each(connection.execute(query, (slot,)), unbodied)

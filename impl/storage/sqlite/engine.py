@@ -1,6 +1,6 @@
 """The engine `sqlite`: implements `impl/storage/engine.py`, which documents it, and translates APSW's errors."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
@@ -9,12 +9,33 @@ import apsw
 
 from impl.errors import ConfigError
 from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
-from impl.storage.engine import Batch, CorruptRow, DiskState, FilesRemoved, Loaded, Scan, Waiting
+from impl.storage.engine import (
+    Batch,
+    CorruptRow,
+    CorruptRows,
+    DiskState,
+    FilesRemoved,
+    Loaded,
+    Scan,
+    Waiting,
+)
 from impl.storage.layout import replacement
-from impl.storage.sqlite import database, pages, scans
-from impl.storage.sqlite import repair as mending
-from impl.storage.sqlite.transactions import transaction
+from impl.storage.listing import MARKER, SCAN_BYTES_MAX, TOMBSTONE, accepted_nothing
+from impl.storage.sqlite import database, pages, repair, scans
+from impl.storage.sqlite.pages import transaction
+from impl.storage.sqlite.rows import (
+    AGREED,
+    FRESH,
+    UNKNOWN_SLOT,
+    WITHOUT_BODY,
+    Row,
+    decode_quarantine,
+    each,
+    unbodied,
+    whole,
+)
 
+_ACCEPTED: Final = "SELECT path, slot, accepted_round, accepted_node FROM registers"
 _STEPS_BETWEEN_POLLS: Final = 100_000
 
 
@@ -53,76 +74,151 @@ class SqliteView:
 
     @_translated()
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
-        return database.read_all(self.connection, paths)
+        query = f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path IN ({', '.join('?' * len(paths))})"
+        return dict(map(whole, self.connection.execute(query, paths).fetchall()))
 
     @_translated()
     def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
         if with_bodies and self._inodes:
             self._check_files_exist()
             self.connection.release_memory()
-        return database.page(self.connection, after, limit, with_bodies=with_bodies)
+        columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)
+        rows = self.connection.execute(
+            f"SELECT {columns} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit)
+        )
+        return _loaded(rows, load)
 
     @_translated()
     def tombstones(self, after: str, limit: int) -> list[Loaded | CorruptRow]:
-        return database.tombstones(self.connection, after, limit)
+        rows = self.connection.execute(
+            f"SELECT {WITHOUT_BODY} FROM registers WHERE path IN ("
+            "SELECT path FROM registers INDEXED BY fresh_deletions "
+            f"WHERE deletion IN ({TOMBSTONE}, {MARKER}) AND deletion = {TOMBSTONE} AND path > ?1 UNION ALL "
+            "SELECT path FROM registers INDEXED BY agreed "
+            f"WHERE deletion IN ({AGREED[TOMBSTONE]}, {AGREED[MARKER]}) AND deletion = {AGREED[TOMBSTONE]} "
+            "AND path > ?1 ORDER BY path LIMIT ?2) ORDER BY path",
+            (after, limit),
+        )
+        return _loaded(rows, unbodied)
 
     @_translated()
     def of_slot(self, slot: int) -> list[tuple[str, Register]]:
-        return list(database.of_slot(self.connection, slot))
+        query = f"SELECT {WITHOUT_BODY} FROM registers WHERE slot IN (?, {UNKNOWN_SLOT}) ORDER BY path"
+        return list(each(self.connection.execute(query, (slot,)), unbodied))
 
     @_translated()
     def scan(self, scan: Scan) -> tuple[Rows, int]:
         with transaction(self.connection):  # one snapshot for both
-            rows = scans.scan(
-                self.connection, scan.prefix, scan.after, scan.limit,
-                scan.with_older, scan.with_tombstones, scan.bytes_max, scan.may_skip, scan.with_heads, scan.may_pack,
-            )  # fmt: skip
-            last = database.last_event(self.connection)
-        return rows, last
+            rows = scans.scan(self.connection, scan)
+            ((last,),) = self.connection.execute("SELECT max(number) FROM events")
+        return rows, last or 0
 
     def accepted(self) -> Iterator[tuple[int, str]]:
         with _translated():
-            yield from database.accepted(self.connection)
+            yield from self.connection.execute(
+                "SELECT slot, accepted_round || ' ' || accepted_node || ' ' || path FROM registers "
+                "WHERE accepted_node <> ''"
+            )
 
     @_translated()
     def waiting(self) -> Waiting:
-        return database.waiting(self.connection)
+        ((count, size_bytes),) = self.connection.execute(
+            "SELECT COUNT(*), TOTAL(unshipped_bytes) FROM registers INDEXED BY unshipped "
+            "WHERE unshipped_since_ms IS NOT NULL"
+        )
+        ((refused,),) = self.connection.execute(
+            "SELECT COUNT(*) FROM registers INDEXED BY quarantined WHERE quarantined IS NOT NULL"
+        )
+        return int(count), int(size_bytes), int(refused)
 
     @_translated()
     def at(self, paths: Sequence[str]) -> Rows:
-        return scans.at(self.connection, paths)
+        found: list[tuple[str, Register]] = []
+        size_bytes = 0
+        for path in paths:
+            if size_bytes >= SCAN_BYTES_MAX:
+                return Rows(found, has_more=True)
+            tombstone = self.connection.execute(
+                "SELECT accepted_round, accepted_node FROM registers "
+                f"WHERE path = ? AND deletion IN ({TOMBSTONE}, {AGREED[TOMBSTONE]})",
+                (path,),
+            ).fetchone()
+            if tombstone is not None:
+                found.append((path, accepted_nothing(Ballot(*tombstone))))
+                continue
+            row = self.connection.execute(f"SELECT {WITHOUT_BODY} FROM registers WHERE path = ?", (path,)).fetchone()
+            if row is not None:
+                found.append(unbodied(row))
+                size_bytes += len(row[4] or b"")
+        return Rows(found, has_more=False)
 
     @_translated()
     def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
-        return scans.fresh_deletions(self.connection, after, limit)
+        rows = self.connection.execute(
+            "SELECT path, accepted_round, accepted_node FROM registers INDEXED BY fresh_deletions "
+            f"WHERE deletion IN ({FRESH}) AND path > ? ORDER BY path LIMIT ?",
+            (after, limit),
+        )
+        return [(path, Ballot(number, node)) for path, number, node in rows]
 
     @_translated()
     def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        return scans.lacking(self.connection, deletions)
+        query = (
+            "SELECT 1 FROM registers WHERE path = ? AND accepted_round = ? AND accepted_node = ? "
+            f"AND deletion IN ({', '.join(map(str, (*AGREED, *AGREED.values())))})"
+        )
+        return [
+            path
+            for path, ballot in deletions
+            if self.connection.execute(query, (path, ballot.round, ballot.node)).fetchone() is None
+        ]
 
     @_translated()
     def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        return database.accepted_page(self.connection, slots, after, limit)
+        wanted = frozenset(slots)
+        rows = list(self.connection.execute(f"{_ACCEPTED} WHERE path > ? ORDER BY path LIMIT ?", (after or "", limit)))
+        ballots = [(path, Ballot(number, node)) for path, slot, number, node in rows if slot in wanted and node]
+        return AcceptedPage(ballots, rows[-1][0] if len(rows) == limit else None)
 
     @_translated()
     def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        return database.unshipped(self.connection, after, limit)
+        rows = self.connection.execute(
+            "SELECT unshipped_since_ms, path, slot, unshipped_bytes FROM registers INDEXED BY unshipped "
+            "WHERE unshipped_since_ms IS NOT NULL AND (unshipped_since_ms, path) > (?, ?) "
+            "ORDER BY unshipped_since_ms, path LIMIT ?",
+            (*after, limit),
+        )
+        return [Unshipped(*row) for row in rows]
 
     @_translated()
     def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
-        return database.unfinalized(self.connection, after, limit)
+        rows = self.connection.execute(
+            "SELECT path, archived FROM registers INDEXED BY unfinalized "
+            "WHERE archived > 0 AND is_finalized = 0 AND path > ? ORDER BY path LIMIT ?",
+            (after, limit),
+        )
+        return [(path, archived) for path, archived in rows]
 
     @_translated()
     def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        return database.quarantined(self.connection, after, limit)
+        rows = self.connection.execute(
+            "SELECT path, quarantined FROM registers INDEXED BY quarantined "
+            "WHERE quarantined IS NOT NULL AND path > ? ORDER BY path LIMIT ?",
+            (after, limit),
+        )
+        return [(path, decode_quarantine(encoded)) for path, encoded in rows]
 
     @_translated()
     def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        return database.imported_part(self.connection, path, etag, part)
+        row = self.connection.execute(
+            "SELECT digest FROM imported WHERE path = ? AND etag = ? AND part = ?", (path, etag, part)
+        ).fetchone()
+        return None if row is None else str(row[0])
 
     @_translated()
     def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        return database.imported_among(self.connection, digests)
+        rows = self.connection.execute("SELECT path, digest FROM imported")
+        return sorted({(str(path), str(digest)) for path, digest in rows if digest in digests})
 
     @_translated()
     def close(self) -> None:
@@ -152,7 +248,7 @@ class Sqlite(SqliteView):
 
     @_translated()
     def state(self) -> DiskState:
-        mending.check_other_tables(self.connection)
+        repair.check_other_tables(self.connection)
         return database.read_state(self.connection)
 
     def events(self) -> list[tuple[int, bytes]]:
@@ -163,12 +259,7 @@ class Sqlite(SqliteView):
 
     @_translated()
     def commit(self, batch: Batch) -> float:
-        def write_all() -> None:
-            database.write_batch(self.connection, batch)
-            if batch.agreed:
-                scans.agree_on_deletions(self.connection, batch.agreed)
-
-        sync_s = database.commit(self.connection, write_all)
+        sync_s = database.commit(self.connection, lambda: database.write_batch(self.connection, batch))
         self._check_files_exist()
         return sync_s
 
@@ -208,7 +299,7 @@ class Sqlite(SqliteView):
 
     @_translated()
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        return mending.rebuild(self.connection, self.place, self._vfs, slot_of, keep=keep)
+        return repair.rebuild(self.connection, self.place, self._vfs, slot_of, keep=keep)
 
     def abandon(self) -> None:
         database.abandon(self.connection)
@@ -216,3 +307,16 @@ class Sqlite(SqliteView):
     def _log_grew(self, connection: apsw.Connection, database: str, pages: int) -> int:
         self._log_pages = pages
         return apsw.SQLITE_OK
+
+
+def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | CorruptRow]:
+    found: list[Loaded | CorruptRow] = []
+    for row in rows:
+        try:
+            path, register = load(row)
+        except CorruptRows as error:
+            found += error.rows
+        else:
+            size_bytes = sum(len(column) for column in row if isinstance(column, bytes))
+            found.append(Loaded(path, row[6], register, size_bytes))
+    return found

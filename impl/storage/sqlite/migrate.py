@@ -1,258 +1,107 @@
 """The schema of a node's database, and its migrations from older formats.
 
-Formats are numbered; `user_version` records which one a file has. FORMATS[n] turns format n into format n + 1, and a
-new database goes through all of them, so its schema is identical to that of a migrated one. To change the schema, add a
-step; never edit one that was released.
+Formats are numbered; `user_version` records which one a file has. STEPS[n] makes format n of the one before, and a new
+database goes through all steps, so its schema is identical to that of a migrated one. To change the schema, add a step;
+never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are refused.
 
 An older database is first copied to `registers.db.format-<n>.backup`: complete, fsynced, read back and compared. Then
-all steps and the new number are one transaction, so a crash leaves either the old format or the new one, and the next
-start does the rest. (The steps up to format 7 are one transaction, and format 8, which rewrites all pages, is another.)
+all steps and the new number are one transaction, so a crash leaves either the old format or the new one.
 **A backup may be restored only if the node has not served since**: an acceptor that returns to an older state has
 forgotten promises. After that, treat the node as one that has lost its disk.
 """
 
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import apsw
 import structlog
 
 from impl.errors import ConfigError, DiskFull
+from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import pages, repair, rows
-from impl.storage.sqlite.transactions import transaction
+from impl.storage.sqlite.pages import transaction
 
-Step = Callable[[apsw.Connection], None]
-
-_REGISTERS: Final = """
+_TABLES: Final = """
 CREATE TABLE node (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
-CREATE TABLE registers (
-    path TEXT PRIMARY KEY, slot INTEGER NOT NULL,
-    promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
-    accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    head BLOB, body BLOB
-) WITHOUT ROWID;
 CREATE TABLE events (number INTEGER PRIMARY KEY, events BLOB NOT NULL); -- number: that of the group's last event
-"""
-_TIERING: Final = """
-ALTER TABLE registers ADD COLUMN archived INTEGER NOT NULL DEFAULT 0;
-ALTER TABLE registers ADD COLUMN is_finalized INTEGER NOT NULL DEFAULT 0;
-ALTER TABLE registers ADD COLUMN unshipped_since_ms INTEGER; -- NULL: there is nothing to ship
-ALTER TABLE registers ADD COLUMN unshipped_bytes INTEGER;
-CREATE INDEX unshipped ON registers (unshipped_since_ms, path, slot, unshipped_bytes)
-    WHERE unshipped_since_ms IS NOT NULL;
-CREATE INDEX unfinalized ON registers (path, archived) WHERE archived > 0 AND is_finalized = 0;
 CREATE TABLE imported (
     path TEXT NOT NULL, etag TEXT NOT NULL, part INTEGER NOT NULL, digest TEXT NOT NULL,
     PRIMARY KEY (path, etag, part)
 ) WITHOUT ROWID;
-"""
-# For each slot, the highest promise and generation of all paths that were forgotten in it (spec: Floor).
-_FORGETTING: Final = """
+CREATE TABLE disks (
+    disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL, disk_generation INTEGER NOT NULL
+);
 CREATE TABLE floors (
     slot INTEGER PRIMARY KEY, promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL, generation INTEGER NOT NULL
 );
-"""
-
-_DISKS: Final = """
-CREATE TABLE disks (disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL,
-    disk_generation INTEGER NOT NULL);
-"""
-# `disk_generation` in the table of counters: how often the node was given an empty disk
-# (impl/storage/records.py).
-_DISK_GENERATIONS: Final = """
 CREATE TABLE disk_generations (node TEXT PRIMARY KEY, disk_generation INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE behind (slot INTEGER PRIMARY KEY);
-INSERT INTO node SELECT 'disk_generation', 1 FROM node WHERE key = 'incarnation' AND value > 0;
 """
-# `tombstone`: 1, or 2 if a write quorum is known to have it; else 0, as in rows that are older than this format.
-_SETTING_ASIDE: Final = """
-ALTER TABLE registers ADD COLUMN quarantined BLOB; -- why the archive refuses the head; NULL: it does not
-ALTER TABLE registers ADD COLUMN tombstone INTEGER NOT NULL DEFAULT 0;
-CREATE INDEX quarantined ON registers (path) WHERE quarantined IS NOT NULL;
-CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
-CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
-"""
-
-
-# The body is last, as what follows it can only be read past all of its pages.
-_CHECKSUMS: Final = """
-DROP INDEX unshipped;
-DROP INDEX unfinalized;
-DROP INDEX quarantined;
-DROP INDEX listed;
-DROP INDEX fresh_tombstones;
-ALTER TABLE registers RENAME TO unchecked;
+# rows.py explains the columns. The body is last, as what follows it can only be read past all of its pages. The table
+# has rowids: otherwise whole rows are the keys of a B-tree, and SQLite reads a body for each comparison.
+# Together, `objects`, `agreed` and `fresh_deletions` name every path without the table (repair.py).
+_REGISTERS: Final = """
 CREATE TABLE registers (
-    path TEXT PRIMARY KEY, slot INTEGER NOT NULL,
+    path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
     promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
     accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
     archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    quarantined BLOB, tombstone INTEGER NOT NULL,
-    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, -- impl/storage/sqlite/rows.py
+    quarantined BLOB, deletion INTEGER NOT NULL,
+    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB{added},
     head BLOB, body BLOB
-) WITHOUT ROWID;
-"""
-_INDEXES: Final = """
-DROP TABLE unchecked;
+);
 CREATE INDEX unshipped ON registers (unshipped_since_ms, path, slot, unshipped_bytes)
     WHERE unshipped_since_ms IS NOT NULL;
 CREATE INDEX unfinalized ON registers (path, archived) WHERE archived > 0 AND is_finalized = 0;
 CREATE INDEX quarantined ON registers (path) WHERE quarantined IS NOT NULL;
-CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
-CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
-"""
-# `deletion`: see rows.py. Lists have an index for each kind of row; `objects`, `fresh_deletions` and
-# `agreed` name every path, and need no table to do so (repair.py).
-_LISTS: Final = """
-CREATE INDEX objects ON registers (path, deletion) WHERE deletion = 0;
 CREATE INDEX markers ON registers (path, deletion) WHERE deletion IN (2, 4);
 CREATE INDEX agreed ON registers (path, deletion) WHERE deletion IN (3, 4);
 CREATE INDEX fresh_deletions ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion IN (1, 2);
+CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node{indexed}) WHERE deletion = 0;
 """
 
 
-# With `listed`, `agreed` names every path, and neither needs the table to do so.
-_EVERY_PATH_TWICE: Final = """
-DROP INDEX listed;
-CREATE INDEX listed ON registers (path, tombstone) WHERE tombstone < 2;
-CREATE INDEX agreed ON registers (path) WHERE tombstone = 2;
-"""
+def _create(connection: apsw.Connection) -> None:
+    connection.execute(_TABLES + _REGISTERS.format(added="", indexed=""))
 
 
-# Without rowids, whole rows are the keys of a B-tree, and SQLite reads a body for each comparison on the way to a path.
-_ROWIDS: Final = """
-ALTER TABLE registers RENAME TO by_path;
-CREATE TABLE registers (
-    path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
-    promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
-    accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
-    unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    quarantined BLOB, deletion INTEGER NOT NULL,
-    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
-    head BLOB, body BLOB
-);
-DROP INDEX objects;
-"""
-_OBJECTS: Final = "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0"
+def _add_summaries(connection: apsw.Connection) -> None:
+    """With summaries in its index, a list of objects reads no row. Corrupt rows get none."""
 
-# With these in its index, a list of objects reads no row, and so no page for each object.
-_SUMMARIES: Final = """
-ALTER TABLE registers RENAME TO unsummarised;
-CREATE TABLE registers (
-    path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
-    promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
-    accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
-    archived INTEGER NOT NULL, is_finalized INTEGER NOT NULL,
-    unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
-    quarantined BLOB, deletion INTEGER NOT NULL,
-    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
-    summary BLOB, summary_checksum BLOB, head BLOB, body BLOB
-);
-DROP INDEX objects;
-"""
-_OBJECTS_WITH_SUMMARIES: Final = """
-CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node, summary, summary_checksum)
-    WHERE deletion = 0
-"""
+    @lru_cache(maxsize=1)  # called twice for each row
+    def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
+        try:
+            return rows.summary_columns(*rows.unbodied(row, with_older=False))
+        except CorruptRows:
+            return None, None
 
-
-def _registers_only(connection: apsw.Connection) -> None:
-    connection.execute(_REGISTERS)
-
-
-def _with_tiering_and_disks(connection: apsw.Connection) -> None:
-    connection.execute(_TIERING)
-    connection.execute(_DISKS)
-
-
-def _with_forgetting(connection: apsw.Connection) -> None:
-    connection.execute(_FORGETTING)
-
-
-def _with_disk_generations(connection: apsw.Connection) -> None:
-    """A node that was ever started is in its first disk_generation: before this format none had a second one."""
-    connection.execute(_DISK_GENERATIONS)
-
-
-def _with_setting_aside(connection: apsw.Connection) -> None:
-    connection.execute(_SETTING_ASIDE)
-
-
-def _with_checksums(connection: apsw.Connection) -> None:
-    """And with a bound of all ballot rounds that were ever promised here (`database.PROMISED`)."""
-    connection.execute(_CHECKSUMS)
-    rows.rewrite(connection)
-    connection.execute(_INDEXES)
+    connection.create_scalar_function("summary_of", lambda *row: columns_of(*row)[0], deterministic=True)
+    connection.create_scalar_function("summary_checksum_of", lambda *row: columns_of(*row)[1], deterministic=True)
+    for (name,) in connection.execute("SELECT name FROM pragma_index_list('registers') WHERE origin = 'c'").fetchall():
+        connection.execute(f"DROP INDEX {name}")
+    connection.execute("ALTER TABLE registers RENAME TO old_registers")
+    # indexes before the rows: after them, SQLite would sort each in memory
     connection.execute(
-        "INSERT INTO node SELECT 'promised', max(coalesce((SELECT max(promised_round) FROM registers), 0), "
-        "coalesce((SELECT max(promised_round) FROM floors), 0))"
+        _REGISTERS.format(added=", summary BLOB, summary_checksum BLOB", indexed=", summary, summary_checksum")
     )
+    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(old_registers)"))
+    added = f"summary_of({rows.WITHOUT_BODY}), summary_checksum_of({rows.WITHOUT_BODY})"
+    connection.execute(f"INSERT INTO registers SELECT {', '.join(before)}, {added}, head, body FROM old_registers")
+    connection.execute("DROP TABLE old_registers")
 
 
-def _with_every_path_twice(connection: apsw.Connection) -> None:
-    connection.execute(_EVERY_PATH_TWICE)
-
-
-def _with_checked_pages(connection: apsw.Connection) -> None:
-    """Nothing in it differs: its pages end with checksums (pages.py)."""
-
-
-def _with_delete_markers(connection: apsw.Connection) -> None:
-    connection.execute("DROP INDEX listed; DROP INDEX agreed; DROP INDEX fresh_tombstones")
-    connection.execute("ALTER TABLE registers RENAME COLUMN tombstone TO deletion")
-    rows.mark_deletions(connection)
-    connection.execute(_LISTS)
-
-
-def _with_rowids(connection: apsw.Connection) -> None:
-    indexes = _other_indexes(connection)
-    connection.execute(_ROWIDS)
-    rows.add_entry_checksums(connection)
-    connection.execute(";".join(("DROP TABLE by_path", *indexes.values(), _OBJECTS)))
-
-
-def _with_summaries(connection: apsw.Connection) -> None:
-    """Indexes are made before the rows: after them, SQLite would sort each in memory."""
-    indexes = _other_indexes(connection)
-    connection.execute(";".join(f"DROP INDEX {name}" for name in indexes))
-    connection.execute(";".join((_SUMMARIES, *indexes.values(), _OBJECTS_WITH_SUMMARIES)))
-    rows.add_summaries(connection)
-    connection.execute("DROP TABLE unsummarised")
-
-
-def _other_indexes(connection: apsw.Connection) -> dict[str, str]:
-    """The statements that make the indexes of the registers, by name; except `objects`."""
-    others = "type = 'index' AND tbl_name = 'registers' AND name <> 'objects' AND sql IS NOT NULL"
-    return {
-        str(name): str(sql) for name, sql in connection.execute(f"SELECT name, sql FROM sqlite_master WHERE {others}")
-    }
-
-
-FORMATS: Final[tuple[Step, ...]] = (
-    _registers_only,
-    _with_tiering_and_disks,
-    _with_forgetting,
-    _with_disk_generations,
-    _with_setting_aside,
-    _with_checksums,
-    _with_every_path_twice,
-    _with_checked_pages,
-    _with_delete_markers,
-    _with_rowids,
-    _with_summaries,
-)
-"""Each step makes the next format from the one before, starting with an empty file; within the caller's transaction."""
-FORMAT: Final = len(FORMATS)
+STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {12: _create, 13: _add_summaries}
+"""The step that leads to each format, the first from an empty file; within the caller's transaction."""
+OLDEST_FORMAT: Final = min(STEPS)
+FORMAT: Final = max(STEPS)
 """The format that this version reads and writes."""
-CHECKED_PAGES: Final = 8
-"""The first format whose pages have checksums. A step cannot add them: all pages are rewritten."""
 COPIES: Final = 4
-"""How often a migration writes the data: as a backup, as new rows, to the log, and to a copy of all pages."""
+"""How often a migration may write the data: as a backup, as new rows, to the log, and to repair corrupt pages."""
 SPARE_BYTES: Final = 16 * 1024 * 1024
 """What a disk must have free beyond the copies, for the transaction of the steps and a start."""
 
@@ -262,14 +111,14 @@ log = structlog.get_logger(__name__)
 def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True) -> int:
     """The format of a database, 0 if it is new. Changes nothing, not even the journal mode.
 
-    Raises ConfigError for a format that is newer than ours, for an older one if `may_migrate` is false, and for a
+    Raises ConfigError for an unknown format, for an older one if `may_migrate` is false, and for a
     database of another program; apsw.Error.
     """
     seen = int(connection.pragma("user_version"))
-    if not 0 <= seen <= FORMAT:
+    if seen and not OLDEST_FORMAT <= seen <= FORMAT:
         raise ConfigError(
-            f"{file}: has format {seen}, this version reads formats up to {FORMAT}; start the version that wrote it, "
-            "or a newer one"
+            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {FORMAT}; nothing was changed; "
+            "start the version that wrote it"
         )
     if seen == 0:
         for (name,) in connection.execute("SELECT name FROM sqlite_master LIMIT 1"):
@@ -296,32 +145,23 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
         try:
             back_up(connection, backup, vfs)
         except apsw.Error as error:
-            if seen < CHECKED_PAGES or not pages.is_damage(error):
+            if not pages.is_damage(error):
                 raise
             lost = repair.rebuild(connection, file, vfs, keep=True)
             log.error("pages had rotted, and are mended before the backup", file=str(file), lost_registers=len(lost))
             back_up(connection, backup, vfs)
-    if 0 < seen < CHECKED_PAGES:
-        _step_up(connection, seen, CHECKED_PAGES - 1)
-        repair.rebuild(connection, file, vfs, user_version=CHECKED_PAGES)
-        _step_up(connection, CHECKED_PAGES, FORMAT)
-    else:
-        _step_up(connection, seen, FORMAT)
-    if seen:
-        log.info("migrated the data", file=str(file), format=FORMAT)
-
-
-def _step_up(connection: apsw.Connection, of: int, to: int) -> None:
     connection.pragma("temp_store", "memory")  # some 25 bytes a row; the system's temporary directory may be tiny
     try:
         with transaction(connection):
-            for step in FORMATS[of:to]:
-                step(connection)
-            connection.pragma("user_version", to)
+            for number in range(max(seen + 1, OLDEST_FORMAT), FORMAT + 1):
+                STEPS[number](connection)
+            connection.pragma("user_version", FORMAT)
     except apsw.FullError:
-        raise DiskFull(f"{connection.filename}: the disk is too full to write format {to}; make room") from None
+        raise DiskFull(f"{connection.filename}: the disk is too full to write format {FORMAT}; make room") from None
     finally:
         connection.pragma("temp_store", "default")
+    if seen:
+        log.info("migrated the data", file=str(file), format=FORMAT)
 
 
 def backup_of(file: Path, number: int) -> Path:

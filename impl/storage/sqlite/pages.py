@@ -11,6 +11,8 @@ the log, and the end of a body of zeros. Only the structure tells them from a pa
 The extension makes itself the default VFS of this process. A simulated disk has its own VFS, with its own checks.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -125,3 +127,22 @@ def is_damage(error: BaseException | None) -> bool:
     if isinstance(error, apsw.IOError):
         return getattr(error, "extendedresult", 0) in _DAMAGE
     return isinstance(error, apsw.CorruptError)
+
+
+@contextmanager
+def transaction(connection: apsw.Connection) -> Iterator[None]:
+    """One snapshot for reads, and one commit for writes; within a transaction, it is part of that.
+
+    On a corrupt page or a full disk, SQLite rolls back by itself. APSW's `with connection` then fails to do so again,
+    and raises that error in place of the one which says what to do.
+    """
+    if connection.in_transaction:
+        yield
+        return
+    connection.execute("BEGIN")
+    try:
+        yield
+        connection.execute("COMMIT")
+    finally:
+        if connection.in_transaction:
+            connection.execute("ROLLBACK")

@@ -16,8 +16,8 @@ from typing import Any, Final
 import apsw
 
 from impl.storage.sqlite import pages
+from impl.storage.sqlite.pages import transaction
 from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
-from impl.storage.sqlite.transactions import transaction
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
@@ -37,12 +37,11 @@ def rebuild(
     file: Path,
     vfs: str | None,
     slot_of: Callable[[str], int] = lambda _: UNKNOWN_SLOT,
-    user_version: int | None = None,
     keep: bool = False,
 ) -> list[str]:
     """Rewrite the whole database in one transaction; returns the paths whose registers are lost.
 
-    `user_version` is set in the same transaction. With `keep`, a copy of the old database is kept if anything is lost.
+    With `keep`, a copy of the old database is kept if anything is lost.
     Raises apsw.Error, and then nothing has changed: FullError, or one that `is_damage` if nobody can know what is
     missing.
     """
@@ -59,7 +58,7 @@ def rebuild(
             for kind, name, _ in schema:
                 if kind == "table":
                     lost += _take_over(_Table(connection, copy, name), slot_of)
-            copy.pragma("user_version", user_version or connection.pragma("user_version"))
+            copy.pragma("user_version", connection.pragma("user_version"))
         pages.make_readable(file, vfs)  # everything else is in the copy, and SQLite reads each page that it replaces
         with _unchecked(connection):
             if keep and lost and vfs is None:

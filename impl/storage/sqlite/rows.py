@@ -1,16 +1,14 @@
 """Registers as rows of the table `registers`, each with its own checksums.
 
 A row has a checksum of its path, one of all columns but the body, one of the body, and one each of the head and the
-summary as lists read them (entries.py). Every load verifies what it uses. A register whose row has changed is lost to
+summary as lists read them (scans.py). Every load verifies what it uses. A register whose row has changed is lost to
 this node, which must not vote on what is left of it: spec/tla/Healing.tla, Rejoin. Only the summary is a mere copy: if
 it has changed, lists read the head.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import lru_cache
 from typing import Any, Final, TypeVar
 
-import apsw
 import msgspec
 import xxhash
 
@@ -32,7 +30,6 @@ PUT: Final = (
 )
 """Insert or replace a row. A deletion known to be on a write quorum keeps that mark until another ballot is accepted.
 """
-_PUT_ANEW: Final = f"INSERT OR REPLACE INTO registers VALUES ({', '.join(_PLACES[:17])})"  # in format 6
 PLAIN: Final = (
     "slot, promised_round, CAST(promised_node AS BLOB), accepted_round, CAST(accepted_node AS BLOB), "
     "archived, is_finalized, unshipped_since_ms, unshipped_bytes, quarantined"
@@ -43,6 +40,8 @@ Found = TypeVar("Found")
 
 UNKNOWN_SLOT: Final = -1
 """The slot of a register that was lost in a migration, which does not know how many slots there are."""
+FRESH: Final = f"{TOMBSTONE}, {MARKER}"
+"""In SQL: the values of `deletion` that are not known to be on a write quorum."""
 AGREED: Final = {TOMBSTONE: 3, MARKER: 4}
 """The column `deletion` has `deletion_of` the register, or these once a write quorum is known to have the same.
 
@@ -191,83 +190,3 @@ def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], Found]) 
             yield found
     if corrupt:
         raise CorruptRows(corrupt)
-
-
-def rewrite(connection: apsw.Connection) -> None:
-    """Add checksums to every register in the table `unchecked` of older formats; within the caller's transaction.
-
-    A row that cannot be decoded gets an invalid checksum.
-    """
-    plain = "slot, promised_round, promised_node, accepted_round, accepted_node, archived, is_finalized"
-    later = "unshipped_since_ms, unshipped_bytes, quarantined, tombstone"
-    rows = connection.execute(f"SELECT path, {plain}, {later}, head, body FROM unchecked ORDER BY path")
-    connection.executemany(_PUT_ANEW, (_checked(*row) for row in rows))
-
-
-def _checked(path: str, *row: Any) -> tuple[Any, ...]:
-    *plain, tombstone, head, body = row
-    name = path.encode()
-    body_checksum = None if body is None else _hash(body)
-    as_read = [value.encode() if isinstance(value, str) else value for value in plain]
-    checksum = _checksum(name, body_checksum, head, *as_read)
-    try:
-        if head is not None:
-            _decode_head(head)
-    except msgspec.DecodeError:
-        checksum = b""
-    return path, *plain, tombstone, _hash(name), checksum, body_checksum, head, body
-
-
-def mark_deletions(connection: apsw.Connection) -> None:
-    """Set the column `deletion` for every register of an older format; within the caller's transaction.
-
-    Those formats marked only some tombstones, and no delete markers.
-    """
-
-    def kind_of(*arguments: Any) -> int:
-        (encoded,) = arguments
-        try:
-            head = None if encoded is None else _decode_head(encoded)
-        except (TypeError, msgspec.DecodeError):
-            return 0  # reading the row will show that it has rotted
-        return deletion_of(Register(accepted=Ballot(1, "any"), head=head))
-
-    connection.execute(f"UPDATE registers SET deletion = {AGREED[TOMBSTONE]} WHERE deletion = 2")
-    connection.create_scalar_function("kind_of", kind_of, 1, deterministic=True)
-    connection.execute(
-        "UPDATE registers SET deletion = kind_of(head) WHERE deletion = 0 AND accepted_node <> '' AND kind_of(head) > 0"
-    )
-
-
-def add_entry_checksums(connection: apsw.Connection) -> None:
-    """Copy the table `by_path` of format 9; within the caller's transaction. Corrupt rows get no new checksum."""
-
-    def checksum_of(*row: Any) -> bytes | None:
-        try:
-            path, register = unbodied(row, with_older=False)
-        except CorruptRows:
-            return None
-        return entry_checksum(path, register.accepted, row[4])
-
-    connection.create_scalar_function("checksum_of", checksum_of, deterministic=True)
-    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(by_path)"))
-    connection.execute(
-        f"INSERT INTO registers SELECT {', '.join(before)}, checksum_of({WITHOUT_BODY}), head, body FROM by_path"
-    )
-
-
-def add_summaries(connection: apsw.Connection) -> None:
-    """Copy the table `unsummarised` of format 10; within the caller's transaction. Corrupt rows get no summary."""
-
-    @lru_cache(maxsize=1)  # each row is asked for twice
-    def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
-        try:
-            return summary_columns(*unbodied(row, with_older=False))
-        except CorruptRows:
-            return None, None
-
-    connection.create_scalar_function("summary_of", lambda *row: columns_of(*row)[0], deterministic=True)
-    connection.create_scalar_function("summary_checksum_of", lambda *row: columns_of(*row)[1], deterministic=True)
-    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(unsummarised)"))
-    added = f"summary_of({WITHOUT_BODY}), summary_checksum_of({WITHOUT_BODY})"
-    connection.execute(f"INSERT INTO registers SELECT {', '.join(before)}, {added}, head, body FROM unsummarised")

@@ -1,118 +1,116 @@
-"""Queries for lists: ranges of one disk's registers, and which deletions are known to be on a write quorum.
+"""Queries for lists: ranges of one disk's registers.
 
 A bucket may have many more deleted paths than objects, so lists read objects through an index of their own. Deletions
 that are known to be on a write quorum are skipped; for the others there is only the ballot. Blocking; for threads only.
+
+Objects are read in bulk where possible: SQLite joins the rows of a page into one. Row by row, Python takes ten times as
+long, and hands the interpreter's lock back and forth for each. That is left for corrupt rows and very long heads.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+import struct
+from collections.abc import Callable, Sequence
+from operator import add
+from typing import Final, TypeVar
 
 import apsw
 import msgspec
+import xxhash
 
-from impl.model import Ballot, Register, Rows
-from impl.storage import listing as packed
-from impl.storage.engine import CorruptRow, CorruptRows
+from impl.model import Ballot, Head, Packed, Register, Rows
+from impl.storage.engine import CorruptRow, CorruptRows, Scan
 from impl.storage.listing import (
     DELETIONS_MAX,
     MARKER,
-    SCAN_BYTES_MAX,
     TOMBSTONE,
-    accepted_nothing,
+    decode_ballots,
     merged,
+    unpacked,
     without_older,
 )
-from impl.storage.sqlite import entries
-from impl.storage.sqlite.rows import AGREED, WITHOUT_BODY, unbodied
-from impl.storage.sqlite.transactions import transaction
+from impl.storage.sqlite.pages import transaction
+from impl.storage.sqlite.rows import AGREED, FRESH, WITHOUT_BODY, unbodied
 
-_FRESH: Final = f"{TOMBSTONE}, {MARKER}"
+HEAD_BYTES_MAX: Final = 8 * 1024
+"""A page with a longer head is not read in bulk. This bounds the memory of a page."""
+
+_PATH: Final = "json_quote(CAST(path AS TEXT))"
+_BALLOTS: Final = (
+    "CAST('[' || coalesce(group_concat(concat("
+    f"'[', {_PATH}, ',[', accepted_round, ',\"', accepted_node, '\"]]')), '') || ']' AS BLOB)"
+)
+_SUMMARIES: Final = (
+    "CAST(group_concat(concat("
+    f"'[', {_PATH}, ',', summary, ',', accepted_round, ',\"', accepted_node, '\"]'), char(10)) AS BLOB)"
+)
+"""Each line is what `rows.summary_columns` has made a checksum of."""
+_NOTHING_ACCEPTED: Final = b'""]'
+_ARRAY: Final = struct.Struct("!BI")
+_ARRAY_32: Final = 0xDD
+"""How MessagePack begins a long array; 0xC0 is its nil."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+_decode_heads = msgspec.msgpack.Decoder(list[Head | None]).decode
+
+T = TypeVar("T")
+Arguments = Sequence[str | bytes | int]
+Entries = tuple[Packed, int]
+"""A page, and the number of its paths."""
 
 
-class _Bounds(msgspec.Struct, frozen=True):
-    """A range of paths, and how much of it one scan may read."""
+def scan(connection: apsw.Connection, request: Scan) -> Rows:
+    """A page for `Queries.scan`. With older versions, a path that ends in a delete marker counts as an object.
 
-    where: str
-    arguments: tuple[str | bytes, ...]
-    limit: int
-    with_older: bool
-    bytes_max: int
-    may_skip: bool
-
-    @property
-    def fits_in_bulk(self) -> bool:
-        return self.limit * entries.HEAD_BYTES_MAX <= self.bytes_max
-
-    def of_objects(self) -> tuple[str, entries.Arguments]:
-        """The query of the objects in the range, from FROM on, and its arguments."""
-        rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {self.where} ORDER BY path LIMIT ?"
-        return rows, (*self.arguments, self.limit)
-
-
-def scan(
-    connection: apsw.Connection,
-    prefix: str,
-    after: str | None,
-    limit: int,
-    with_older: bool = False,
-    with_tombstones: bool = True,
-    bytes_max: int = SCAN_BYTES_MAX,
-    may_skip: bool = False,
-    with_heads: bool = True,
-    may_pack: bool = False,
-) -> Rows:
-    """Registers without bodies whose path starts with `prefix` and follows `after`, in byte order of paths.
-
-    The result ends early when its heads reach `bytes_max`. Older versions are included if `with_older`. Without
-    `with_tombstones`, deletions are skipped, or listed in `Rows.deletions`; but with `with_older`, paths whose current
-    version is a delete marker are included like any other. Of these registers, only the accepted ballot and head are
-    certain to be there, and without `with_heads` only the ballot. With `may_pack`, see `engine.Scan`.
-
-    Raises CorruptRows, as a page without a register states that there is none; unless `may_skip`.
+    Raises CorruptRows, as a page without a register states that there is none; unless the request `may_skip`.
     """
-    where, arguments = _range(prefix, after)
-    bounds = _Bounds(where, arguments, limit, with_older, bytes_max, may_skip)
-    if with_tombstones:
-        return _rows(connection, bounds)
+    if request.with_tombstones:
+        return _rows(connection, request)
     with transaction(connection):  # one snapshot for all queries
-        objects = _packed(connection, bounds, with_heads) if may_pack or not with_heads else None
-        if objects is not None and may_pack:
-            until = objects.end if objects.has_more else None
-            if not _deletions(connection, bounds, until, "> 0").deletions:
-                return objects
-        pages = [_objects(connection, bounds) if objects is None else packed.unpacked(objects)]
-        if with_older:
+        objects = _packed(connection, request) if request.may_pack or not request.with_heads else None
+        if objects is not None and request.may_pack and not _deletions(connection, request, objects, "> 0").deletions:
+            return objects
+        pages = [_objects(connection, request) if objects is None else unpacked(objects)]
+        if request.with_older:
             markers = f"deletion IN ({MARKER}, {AGREED[MARKER]})"
-            pages.append(_rows(connection, bounds, "INDEXED BY markers", markers))
-        found = merged(pages, limit)
-        until = found.end if found.has_more else None
-        kind = f"= {TOMBSTONE}" if with_older else "> 0"
-        deletions = _deletions(connection, bounds, until, kind)
-    return merged([found, deletions], limit)
+            pages.append(_rows(connection, request, "INDEXED BY markers", markers))
+        found = merged(pages, request.limit)
+        deletions = _deletions(connection, request, found, f"= {TOMBSTONE}" if request.with_older else "> 0")
+    return merged([found, deletions], request.limit)
 
 
-def _packed(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> Rows | None:
-    read = entries.with_summaries if with_heads else entries.with_ballots
-    found = read(connection, *bounds.of_objects()) if bounds.fits_in_bulk else None
+def _packed(connection: apsw.Connection, request: Scan) -> Rows | None:
+    found = _in_bulk(connection, request, _bulk_summaries if request.with_heads else _bulk_ballots)
     if found is None:
         return None
     page, count = found
-    return Rows([], count >= bounds.limit, packed=page if count else None)
+    return Rows([], count >= request.limit, packed=page if count else None)
 
 
-def _objects(connection: apsw.Connection, bounds: _Bounds) -> Rows:
-    found = entries.with_heads(connection, *bounds.of_objects()) if bounds.fits_in_bulk else None
+def _objects(connection: apsw.Connection, request: Scan) -> Rows:
+    found = _in_bulk(connection, request, _bulk_heads)
     if found is None:
-        return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
-    if not bounds.with_older and any(register.head and register.head.older for _, register in found):
+        return _rows(connection, request, "INDEXED BY objects", "deletion = 0")
+    if not request.with_older and any(register.head and register.head.older for _, register in found):
         found = [(path, without_older(register)) for path, register in found]
-    return Rows(found, len(found) >= bounds.limit)
+    return Rows(found, len(found) >= request.limit)
 
 
-def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: str = "TRUE") -> Rows:
+def _in_bulk(
+    connection: apsw.Connection, request: Scan, read: Callable[[apsw.Connection, str, Arguments], T | None]
+) -> T | None:
+    """Call `read` with the query of the objects in the range, from FROM on. None if they must be read row by row."""
+    if request.limit * HEAD_BYTES_MAX > request.bytes_max:
+        return None
+    where, arguments = _range(request.prefix, request.after)
+    rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {where} ORDER BY path LIMIT ?"
+    return read(connection, rows, (*arguments, request.limit))
+
+
+def _rows(connection: apsw.Connection, request: Scan, index: str = "", only: str = "TRUE") -> Rows:
+    where, arguments = _range(request.prefix, request.after)
     rows = connection.execute(
-        f"SELECT {WITHOUT_BODY} FROM registers {index} WHERE {only} AND {bounds.where} ORDER BY path LIMIT ?",
-        (*bounds.arguments, -1 if bounds.may_skip else bounds.limit),
+        f"SELECT {WITHOUT_BODY} FROM registers {index} WHERE {only} AND {where} ORDER BY path LIMIT ?",
+        (*arguments, -1 if request.may_skip else request.limit),
     )
     found: list[tuple[str, Register]] = []
     corrupt: list[CorruptRow] = []
@@ -120,90 +118,32 @@ def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: s
     is_full = False
     for row in rows:
         try:
-            path, register = unbodied(row, with_older=bounds.with_older)
+            path, register = unbodied(row, with_older=request.with_older)
         except CorruptRows as error:
             corrupt.extend(error.rows)
             continue
-        found.append((path, register if bounds.with_older else without_older(register)))
+        found.append((path, register if request.with_older else without_older(register)))
         size_bytes += len(row[4] or b"")
-        if is_full := size_bytes >= bounds.bytes_max or len(found) >= bounds.limit:
+        if is_full := size_bytes >= request.bytes_max or len(found) >= request.limit:
             break
     rows.close()  # the traceback of an error would keep it open, and with it a snapshot of the database
-    if corrupt and not bounds.may_skip:
+    if corrupt and not request.may_skip:
         raise CorruptRows(corrupt)
     return Rows(found, is_full)
 
 
-def _deletions(connection: apsw.Connection, bounds: _Bounds, until: str | None, kind: str) -> Rows:
-    """Deletions in the range, up to a path, that are not known to be on a write quorum; read from an index alone."""
-    where, arguments = bounds.where, bounds.arguments
-    if until is not None:
-        where, arguments = f"{where} AND path <= ?", (*arguments, until)
+def _deletions(connection: apsw.Connection, request: Scan, page: Rows, kind: str) -> Rows:
+    """Deletions in the range, as far as `page` goes, that may not be on a write quorum; from an index alone."""
+    where, arguments = _range(request.prefix, request.after)
+    if page.has_more:
+        where, arguments = f"{where} AND path <= ?", (*arguments, page.end)
     rows = connection.execute(
         "SELECT path, accepted_round, accepted_node FROM registers INDEXED BY fresh_deletions "
-        f"WHERE deletion IN ({_FRESH}) AND deletion {kind} AND {where} ORDER BY path LIMIT ?",
+        f"WHERE deletion IN ({FRESH}) AND deletion {kind} AND {where} ORDER BY path LIMIT ?",
         (*arguments, DELETIONS_MAX),
     )
     found = [(path, Ballot(number, node)) for path, number, node in rows]
     return Rows([], len(found) >= DELETIONS_MAX, found)
-
-
-def at(connection: apsw.Connection, paths: Sequence[str], bytes_max: int = SCAN_BYTES_MAX) -> Rows:
-    """The registers of those paths that have one, in the order given, without bodies.
-
-    For a tombstone there is only the ballot at which it was accepted. The result ends early (`has_more`) when its heads
-    reach `bytes_max`. Raises CorruptRows.
-    """
-    found: list[tuple[str, Register]] = []
-    size_bytes = 0
-    for path in paths:
-        if size_bytes >= bytes_max:
-            return Rows(found, has_more=True)
-        tombstone = connection.execute(
-            "SELECT accepted_round, accepted_node FROM registers "
-            f"WHERE path = ? AND deletion IN ({TOMBSTONE}, {AGREED[TOMBSTONE]})",
-            (path,),
-        ).fetchone()
-        if tombstone is not None:
-            found.append((path, accepted_nothing(Ballot(*tombstone))))
-            continue
-        row = connection.execute(f"SELECT {WITHOUT_BODY} FROM registers WHERE path = ?", (path,)).fetchone()
-        if row is not None:
-            found.append(unbodied(row))
-            size_bytes += len(row[4] or b"")
-    return Rows(found, has_more=False)
-
-
-def fresh_deletions(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, Ballot]]:
-    """The next deletions accepted here that are not known to be on a write quorum."""
-    rows = connection.execute(
-        "SELECT path, accepted_round, accepted_node FROM registers INDEXED BY fresh_deletions "
-        f"WHERE deletion IN ({_FRESH}) AND path > ? ORDER BY path LIMIT ?",
-        (after, limit),
-    )
-    return [(path, Ballot(number, node)) for path, number, node in rows]
-
-
-def lacking(connection: apsw.Connection, deletions: Iterable[tuple[str, Ballot]]) -> list[str]:
-    """The paths of those deletions that are not accepted here at these ballots."""
-    query = (
-        "SELECT 1 FROM registers WHERE path = ? AND accepted_round = ? AND accepted_node = ? "
-        f"AND deletion IN ({', '.join(map(str, (*AGREED, *AGREED.values())))})"
-    )
-    return [
-        path
-        for path, ballot in deletions
-        if connection.execute(query, (path, ballot.round, ballot.node)).fetchone() is None
-    ]
-
-
-def agree_on_deletions(connection: apsw.Connection, agreed: Iterable[tuple[str, Ballot]]) -> None:
-    """Record that a write quorum has accepted these. Paths that have accepted another ballot since are not changed."""
-    connection.executemany(
-        f"UPDATE registers SET deletion = deletion + {AGREED[TOMBSTONE] - TOMBSTONE} "
-        f"WHERE path = ? AND deletion IN ({_FRESH}) AND accepted_round = ? AND accepted_node = ?",
-        [(path, ballot.round, ballot.node) for path, ballot in agreed],
-    )
 
 
 def _range(prefix: str, after: str | None) -> tuple[str, tuple[str | bytes, ...]]:
@@ -221,3 +161,58 @@ def _beyond(prefix: str) -> bytes | None:
     """
     encoded = prefix.encode()
     return encoded[:-1] + bytes([encoded[-1] + 1]) if encoded else None
+
+
+def _bulk_summaries(connection: apsw.Connection, rows: str, arguments: Arguments) -> Entries | None:
+    """Ballots and summaries, verified, from an index alone; None also if a path has no object."""
+    ((count, end, ballots, lines, checksums),) = connection.execute(
+        f"SELECT count(*), CAST(max(path) AS BLOB), {_BALLOTS}, {_SUMMARIES}, "
+        "CAST(group_concat(summary_checksum, '') AS BLOB) "
+        f"FROM (SELECT path, accepted_round, accepted_node, summary, summary_checksum {rows})",
+        arguments,
+    )
+    if not count:
+        return Packed(ballots, ""), 0
+    if b"".join(map(xxhash.xxh3_64_digest, lines.split(b"\n"))) != checksums:
+        return None
+    return Packed(ballots, end.decode(), lines), count
+
+
+def _bulk_ballots(connection: apsw.Connection, rows: str, arguments: Arguments) -> Entries | None:
+    """Ballots, from an index alone. Only its pages are verified: ballots count where another node's row agrees."""
+    ((ballots,),) = connection.execute(
+        f"SELECT {_BALLOTS} FROM (SELECT path, accepted_round, accepted_node {rows})", arguments
+    )
+    if _NOTHING_ACCEPTED in ballots:  # or the register is lost: only its row says which
+        return None
+    accepted = _accepted(ballots)
+    return None if accepted is None else (Packed(ballots, accepted[-1][0] if accepted else ""), len(accepted))
+
+
+def _bulk_heads(connection: apsw.Connection, rows: str, arguments: Arguments) -> list[tuple[str, Register]] | None:
+    """Paths and what they have accepted, verified."""
+    ((ballots, heads, checksums),) = connection.execute(
+        f"SELECT {_BALLOTS}, CAST(group_concat(head, '') AS BLOB), CAST(group_concat(entry_checksum, '') AS BLOB) "
+        "FROM (SELECT path, accepted_round, accepted_node, entry_checksum, "
+        f"iif(length(head) <= {HEAD_BYTES_MAX}, head, x'c0') AS head {rows})",
+        arguments,
+    )
+    accepted = _accepted(ballots)
+    if accepted is None:
+        return None
+    heads = _ARRAY.pack(_ARRAY_32, len(accepted)) + (heads or b"")
+    try:
+        covered = map(add, map(_encode, accepted), _split(heads))  # as rows.entry_checksum, without Python's loop
+    except msgspec.DecodeError:
+        return None
+    if b"".join(map(xxhash.xxh3_64_digest, covered)) != (checksums or b""):
+        return None
+    return [(path, Register(at, at, head)) for (path, at), head in zip(accepted, _decode_heads(heads), strict=True)]
+
+
+def _accepted(ballots: bytes) -> list[tuple[str, Ballot]] | None:
+    try:
+        accepted = decode_ballots(ballots)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return None
+    return accepted if accepted == sorted(accepted) else None  # SQLite keeps the order, but does not promise to

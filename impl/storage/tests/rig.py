@@ -12,14 +12,16 @@ import apsw
 import msgspec
 
 from impl.environment import RealDisk
-from impl.model import NO_BALLOT, Applied, Ballot, Head, Register
+from impl.model import NO_BALLOT, Applied, Ballot, Head, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.engine import Engine
+from impl.storage.engine import Engine, Scan
+from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.reserve import Reserve
-from impl.storage.sqlite.engine import Sqlite
+from impl.storage.sqlite import scans
+from impl.storage.sqlite.engine import Sqlite, SqliteView
 from impl.storage.steps import Decide
 from impl.storage.store import Store
 from impl.trace import Tracer
@@ -87,6 +89,18 @@ def store_on(engine: Engine, cache_bytes: int) -> Store:
     """A store with one disk, not yet started."""
     options = StoreOptions("n1", cache_bytes)
     return Store([DataDisk(engine, options)], options)
+
+
+def view_of(connection: apsw.Connection) -> SqliteView:
+    return SqliteView(connection, {}, is_borrowed=True)
+
+
+def scan_of(
+    connection: apsw.Connection, prefix: str, after: str | None, limit: int, with_older: bool = False, **more: int
+) -> Rows:
+    """A scan of a bare database; `more` has further fields of `Scan`."""
+    request = Scan(prefix, after, limit, with_older, True, True, SCAN_BYTES_MAX, False)
+    return scans.scan(connection, msgspec.structs.replace(request, **more))
 
 
 def only_disk(store: Store) -> DataDisk:

@@ -7,7 +7,6 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
-from unittest import mock
 
 import apsw
 import pytest
@@ -15,13 +14,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.errors import Damaged, NotReady, RegisterLost
-from impl.model import Register
+from impl.model import Ballot, Register
 from impl.storage import registers as registers_module
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
 from impl.storage.store import Store
-from impl.storage.tests.old import make_old, old_rows
-from impl.storage.tests.rig import accepting, only_disk, opened, preparing
+from impl.storage.tests.old import make_old, old_row
+from impl.storage.tests.rig import accepting, head, only_disk, opened, preparing, view_of
 
 NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
 
@@ -241,15 +240,15 @@ def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
 
 
 def large_old_database(file: Path) -> list[str]:
-    """A database of format 1 that is larger than SQLite's cache of 2 MB; returns its paths."""
-    (small,) = (row for row in old_rows() if row[0] == "small")
+    """A database of the old format that is larger than SQLite's cache of 2 MB; returns its paths."""
+    register = Register(Ballot(1, "n1"), Ballot(1, "n1"), head(1, bytes(2000)))
     paths = [f"{number:04}" for number in range(1500)]
-    make_old(file, [(path, *small[1:7], bytes(2000)) for path in paths])
+    make_old(file, [old_row(path, register) for path in paths])
     return paths
 
 
 def corrupt_and_intact(connection: apsw.Connection) -> tuple[int, int]:
-    rows = database.page(connection, "", 10_000, with_bodies=True)
+    rows = view_of(connection).page("", 10_000, with_bodies=True)
     corrupt = sum(isinstance(row, CorruptRow) for row in rows)
     return corrupt, len(rows) - corrupt
 
@@ -272,15 +271,13 @@ def test_a_database_that_is_larger_than_a_cache_is_migrated_and_mended(tmp_path:
 
 def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -> None:
     paths = large_old_database(file := tmp_path / "registers.db")
-    with mock.patch.object(migrate, "FORMAT", migrate.FORMAT - 1):
-        database.open_database(file).close()
     rot_some_rows(file)
     connection = database.open_database(file)
     corrupt, intact = corrupt_and_intact(connection)
     assert 0 < corrupt <= 2 and corrupt + intact == len(paths)
     assert connection.pragma("user_version") == migrate.FORMAT and repair.kept(file).exists()
     with pytest.raises(CorruptRows):  # their slots are not known, so they may be in any
-        list(database.of_slot(connection, 7))
+        list(view_of(connection).of_slot(7))
 
 
 def test_a_list_that_meets_a_rotten_page_has_it_mended(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:

@@ -17,11 +17,11 @@ from impl.model import Ballot, Register, ReplicaSet
 from impl.protocol.messages import State
 from impl.protocol.rejoining import on_recover, on_rejoin
 from impl.storage.engine import CorruptRows
-from impl.storage.sqlite import database, rows, scans
+from impl.storage.sqlite import database, rows
 from impl.storage.sqlite.rows import PUT
 from impl.storage.steps import Recover
 from impl.storage.store import Store
-from impl.storage.tests.rig import Remembering, accepting, head, opened, preparing
+from impl.storage.tests.rig import Remembering, accepting, head, opened, preparing, scan_of, view_of
 
 COLUMNS = (
     *("slot", "promised_round", "promised_node", "accepted_round", "accepted_node", "archived", "is_finalized"),
@@ -65,7 +65,7 @@ def test_a_bit_that_flips_anywhere_in_a_row_is_noticed(data: st.DataObject) -> N
     if is_as_before:
         return  # SQLite reads the same number from it
     with pytest.raises(CorruptRows):
-        database.read_all(connection, ["a path"])
+        view_of(connection).read_all(["a path"])
 
 
 @given(st.integers(0, 9), st.integers(1, 12), st.integers(1, 2000))
@@ -78,7 +78,7 @@ def test_a_page_of_a_list_never_leaves_out_a_row_that_has_rotted(corrupt: int, l
     connection.execute("UPDATE registers SET checksum = x'00' WHERE path = ?", (paths[corrupt],))
     page = None
     with suppress(CorruptRows):
-        page = scans.scan(connection, "", None, limit, bytes_max=bytes_max)
+        page = scan_of(connection, "", None, limit, bytes_max=bytes_max)
     assert page is None or [path for path, _ in page.registers] == paths[: min(len(page.registers), corrupt)]
 
 

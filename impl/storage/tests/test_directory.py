@@ -47,7 +47,7 @@ def test_a_database_of_another_format_is_refused_and_left_alone(tmp_path: Path) 
     connection.pragma("user_version", 77)
     connection.close()
     before = file.read_bytes()
-    with pytest.raises(ConfigError, match=r"registers.db: has format 77, this version reads formats up to"):
+    with pytest.raises(ConfigError, match=r"registers.db: has format 77, this version reads formats"):
         store_on(Sqlite(file), 0)
     assert file.read_bytes() == before
 

@@ -11,12 +11,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.errors import ConfigError, DiskFull
-from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
+from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register
 from impl.storage import listing
-from impl.storage.sqlite import database, migrate, scans
-from impl.storage.sqlite.rows import row_of
-from impl.storage.tests.old import make_old, old_registers, old_rows
+from impl.storage.sqlite import database, migrate
+from impl.storage.tests.old import OLD, make_old, old_registers, old_row, old_rows
 from impl.storage.tests.power import PoweredDisk, Trouble
+from impl.storage.tests.rig import scan_of, view_of
 
 
 def format_of(file: Path) -> int:
@@ -33,21 +33,21 @@ def schema_of(connection: apsw.Connection) -> list[tuple[object, ...]]:
 def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]) -> None:
     """All that the old database had is in this one."""
     for path, register in registers.items():
-        assert database.read_all(connection, [path]) == {path: register}
-    assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(registers)
-    page = scans.scan(connection, "s", None, 1000, with_tombstones=False, may_pack=True).packed
+        assert view_of(connection).read_all([path]) == {path: register}
+    assert [path for path, _ in scan_of(connection, "", None, 1000).registers] == sorted(registers)
+    page = scan_of(connection, "s", None, 1000, with_tombstones=False, may_pack=True).packed
     assert page is not None and [summary.etag for summary in listing.summaries(page)] == ["e"]
     deleted = [path for path, register in sorted(registers.items()) if register.is_tombstone]
-    assert [path for path, _ in scans.fresh_deletions(connection, "", 1000)] == deleted, "so lists need not read them"
+    assert [path for path, _ in view_of(connection).fresh_deletions("", 1000)] == deleted, "so lists need not read them"
     assert database.read_state(connection).number("incarnation") == 7
     assert database.read_state(connection).number("rounds") == 3000
     state = database.read_state(connection)
-    assert (state.number("disk_generation"), state.disk_generations) == (1, {}), "it was started, so it has lived"
+    assert (state.number("disk_generation"), state.disk_generations) == (1, {})
     assert list(database.read_events(connection)) == [(1, b'{"event":"Accept"}'), (2, b'{"event":"Prepare"}')]
 
 
 @pytest.mark.parametrize("is_log_left", [False, True])
-def test_a_database_of_format_1_is_migrated_with_all_its_registers_and_a_whole_backup(
+def test_a_database_of_the_old_format_is_migrated_with_all_its_registers_and_a_whole_backup(
     tmp_path: Path, is_log_left: bool
 ) -> None:
     """Row B7."""
@@ -59,13 +59,13 @@ def test_a_database_of_format_1_is_migrated_with_all_its_registers_and_a_whole_b
     connection.close()
 
     # the backup is one file, and nothing that its version would not take
-    backup = migrate.backup_of(file, 1)
+    backup = migrate.backup_of(file, OLD)
     assert backup.read_bytes()[18:20] == b"\1\1", "its header says that there is no log"
     (tmp_path / "elsewhere").mkdir()
     alone = apsw.Connection(str(shutil.copy(backup, tmp_path / "elsewhere")), flags=apsw.SQLITE_OPEN_READONLY)
-    assert alone.pragma("integrity_check") == "ok" and alone.pragma("user_version") == 1
+    assert alone.pragma("integrity_check") == "ok" and alone.pragma("user_version") == OLD
     assert is_as_it_was(alone)
-    assert sorted(str(name) for _, name, *_ in schema_of(alone)) == ["events", "node", "registers"]
+    assert "summary" not in str(schema_of(alone))
     alone.close()
 
 
@@ -82,13 +82,17 @@ def test_a_new_database_has_exactly_the_schema_of_a_migrated_one(tmp_path: Path)
     assert not migrate.backup_of(tmp_path / "new.db", 0).exists()
 
 
-def test_an_older_database_whose_node_never_started_has_no_life_yet(tmp_path: Path) -> None:
-    make_old(tmp_path / "registers.db", [])
-    old = apsw.Connection(str(tmp_path / "registers.db"))
-    old.execute("DELETE FROM node")
-    old.close()
-    connection = database.open_database(tmp_path / "registers.db")
-    assert database.read_state(connection).number("disk_generation") == 0
+@pytest.mark.parametrize("number", [1, OLD - 1, migrate.FORMAT + 1])
+def test_an_unknown_format_is_refused_and_not_taken_for_damaged(tmp_path: Path, number: int) -> None:
+    """A node would quarantine a damaged database, and start without it."""
+    make_old(file := tmp_path / "registers.db", old_rows())
+    connection = apsw.Connection(str(file))
+    connection.pragma("user_version", number)
+    connection.close()
+    before = file.read_bytes()
+    with pytest.raises(ConfigError, match=f"has format {number}, this version reads formats") as raised:
+        database.open_database(file)
+    assert raised.type is ConfigError and file.read_bytes() == before
 
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12)
@@ -122,13 +126,12 @@ def test_whatever_an_old_database_held_is_what_the_new_one_holds(
     tmp_path_factory: pytest.TempPathFactory, held: dict[str, Register], is_log_left: bool
 ) -> None:
     directory = tmp_path_factory.mktemp("old")
-    found = (row_of(path, slot_of(path), register) for path, register in held.items())
-    rows = [(*row[:6], *row[-2:]) for row in found]
+    rows = [old_row(*each) for each in held.items()]
     make_old(directory / "registers.db", rows, is_log_left=is_log_left)
     connection = database.open_database(directory / "registers.db")
     for path, register in held.items():
-        assert database.read_all(connection, [path]) == {path: register}
-    assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(held)
+        assert view_of(connection).read_all([path]) == {path: register}
+    assert [path for path, _ in scan_of(connection, "", None, 1000).registers] == sorted(held)
     connection.close()
     shutil.rmtree(directory)
 
@@ -154,8 +157,8 @@ def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_f
             left = format_of(file)
             seen.add(left)
             if left == migrate.FORMAT:
-                backup = apsw.Connection(str(migrate.backup_of(file, 1)))
-                assert backup.pragma("integrity_check") == "ok" and backup.pragma("user_version") == 1
+                backup = apsw.Connection(str(migrate.backup_of(file, OLD)))
+                assert backup.pragma("integrity_check") == "ok" and backup.pragma("user_version") == OLD
                 assert is_as_it_was(backup)
                 backup.close()
             connection = database.open_database(file)
@@ -166,15 +169,15 @@ def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_f
             disk.close()
         if is_over:
             break
-    assert seen == {1, migrate.CHECKED_PAGES - 1, migrate.CHECKED_PAGES, migrate.FORMAT} and after_writes > 20
+    assert seen == {OLD, migrate.FORMAT} and after_writes > 20
 
 
 def test_a_backup_that_was_left_by_an_earlier_attempt_is_written_anew(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
-    make_old(migrate.backup_of(file, 1), [])
+    make_old(migrate.backup_of(file, OLD), [])
     make_old(file, old_rows())
     database.open_database(file).close()
-    backup = apsw.Connection(str(migrate.backup_of(file, 1)))
+    backup = apsw.Connection(str(migrate.backup_of(file, OLD)))
     assert is_as_it_was(backup)
     backup.close()
 
@@ -182,11 +185,11 @@ def test_a_backup_that_was_left_by_an_earlier_attempt_is_written_anew(tmp_path: 
 def test_what_is_no_backup_is_not_written_over(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
     make_old(file, old_rows())
-    migrate.backup_of(file, 1).write_bytes(b"somebody's diary" * 1000)
-    with pytest.raises(ConfigError, match=r"format-1.backup: is in the way of the backup"):
+    migrate.backup_of(file, OLD).write_bytes(b"somebody's diary" * 1000)
+    with pytest.raises(ConfigError, match=rf"format-{OLD}.backup: is in the way of the backup"):
         database.open_database(file)
-    assert migrate.backup_of(file, 1).read_bytes() == b"somebody's diary" * 1000
-    assert format_of(file) == 1
+    assert migrate.backup_of(file, OLD).read_bytes() == b"somebody's diary" * 1000
+    assert format_of(file) == OLD
 
 
 def test_without_room_for_a_backup_nothing_is_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,7 +199,7 @@ def test_without_room_for_a_backup_nothing_is_changed(tmp_path: Path, monkeypatc
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage(10**9, 10**9 - 4096, 4096))
     with pytest.raises(DiskFull, match=r"no room for a backup.*4096 are free.*make room"):
         database.open_database(file)
-    assert format_of(file) == 1 and not migrate.backup_of(file, 1).exists()
+    assert format_of(file) == OLD and not migrate.backup_of(file, OLD).exists()
 
 
 def test_a_disk_that_fills_during_the_migration_is_not_taken_for_damaged(tmp_path: Path) -> None:
@@ -204,7 +207,7 @@ def test_a_disk_that_fills_during_the_migration_is_not_taken_for_damaged(tmp_pat
     connection = apsw.Connection(str(file))
     connection.pragma("max_page_count", connection.pragma("page_count"))
     with pytest.raises(DiskFull, match="make room"):
-        migrate.migrate(connection, file, 1)
+        migrate.migrate(connection, file, OLD)
     assert is_as_it_was(connection)
 
 
@@ -212,9 +215,11 @@ def test_an_older_format_is_refused_and_left_alone_unless_migration_is_allowed(t
     file = tmp_path / "registers.db"
     make_old(file, old_rows())
     before = file.read_bytes()
-    with pytest.raises(ConfigError, match=r"registers.db: has format 1, this version needs \d.*without --no-migrate"):
+    with pytest.raises(
+        ConfigError, match=rf"registers.db: has format {OLD}, this version needs \d.*without --no-migrate"
+    ):
         database.open_database(file, may_migrate=False)
-    assert file.read_bytes() == before and not migrate.backup_of(file, 1).exists()
+    assert file.read_bytes() == before and not migrate.backup_of(file, OLD).exists()
     # to a database of today, and to one that is new, it makes no difference
     database.open_database(tmp_path / "new.db", may_migrate=False).close()
     database.open_database(tmp_path / "new.db", may_migrate=False).close()

@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 
 from impl.model import Ballot, Register, Version
 from impl.storage import listing
-from impl.storage.engine import CorruptRows
-from impl.storage.sqlite import database, scans
+from impl.storage.engine import Batch, CorruptRows
+from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT, row_of
-from impl.storage.tests.rig import head
+from impl.storage.tests.rig import head, scan_of, view_of
 from impl.summary import Summary, summary_of
 
 Page = TypeVar("Page")
@@ -39,7 +39,7 @@ def filled(kinds: list[tuple[str, bool]]) -> apsw.Connection:
     rows = [row_of(path, 1, Register(AT, AT, HEADS[kind])) for path, (kind, _) in zip(paths, kinds, strict=True)]
     connection.executemany(PUT, rows)
     agreed = [(path, AT) for path, (_, is_agreed) in zip(paths, kinds, strict=True) if is_agreed]
-    scans.agree_on_deletions(connection, agreed)
+    database.write_batch(connection, Batch(agreed=agreed))
     return connection
 
 
@@ -57,7 +57,7 @@ def test_the_pages_of_a_scan_have_each_row_that_a_list_needs_once(
     deletions: list[str] = []
     after, has_more = None, True
     while has_more:
-        page = scans.scan(connection, "0", after, limit, with_older, with_tombstones=False)
+        page = scan_of(connection, "0", after, limit, with_older, with_tombstones=False)
         assert len(page.registers) <= limit and (page.end > (after or "") or not page.has_more)
         registers += [path for path, _ in page.registers]
         deletions += [path for path, _ in page.deletions]
@@ -75,7 +75,7 @@ def test_a_list_has_older_versions_only_if_it_asks_for_them(versions: int, with_
     versioned = msgspec.structs.replace(OBJECT, version=3, older=OLDER * versions, is_imported=True)
     connection = database.open_database(Path(":memory:"))
     connection.executemany(PUT, [row_of("a", 1, Register(AT, AT, versioned))])
-    ((_, register),) = scans.scan(connection, "", None, 1, with_older, with_tombstones=False).registers
+    ((_, register),) = scan_of(connection, "", None, 1, with_older, with_tombstones=False).registers
     assert register.head == (versioned if with_older else msgspec.structs.replace(versioned, older=()))
 
 
@@ -97,7 +97,7 @@ def steps_of(connection: apsw.Connection, query: Callable[[apsw.Connection], Pag
 def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> None:
     objects = [("object", False)] * 7
     for with_older, kind in ((False, "tombstone"), (False, "marker"), (True, "tombstone")):
-        scan = partial(scans.scan, prefix="", after=None, limit=1000, with_older=with_older, with_tombstones=False)
+        scan = partial(scan_of, prefix="", after=None, limit=1000, with_older=with_older, with_tombstones=False)
         alone, few = steps_of(filled(objects), scan)
         beside, page = steps_of(filled([(kind, True)] * 500 + objects), scan)
         assert len(page.registers) == len(few.registers) == 7
@@ -108,7 +108,7 @@ def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> No
 
 def summaries_in(connection: apsw.Connection) -> list[Summary] | None:
     """The packed page of all objects; None if it is not packed."""
-    page = scans.scan(connection, "", None, 100, with_tombstones=False, may_pack=True).packed
+    page = scan_of(connection, "", None, 100, with_tombstones=False, may_pack=True).packed
     return None if page is None else listing.summaries(page)
 
 
@@ -164,5 +164,8 @@ def test_a_page_with_a_rotten_entry_is_not_packed(change: str) -> None:
 @pytest.mark.parametrize("kind", ["object", "tombstone"])
 def test_a_page_of_tombstones_costs_the_same_however_many_rows_there_are(kind: str) -> None:
     few, many = (filled([("tombstone", True)] + [(kind, True), (kind, False)] * count) for count in (5, 500))
-    page = partial(database.tombstones, after="", limit=4)
+
+    def page(connection: apsw.Connection) -> object:
+        return view_of(connection).tombstones("", 4)
+
     assert steps_of(few, page) == steps_of(many, page)

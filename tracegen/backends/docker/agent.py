@@ -24,7 +24,7 @@ ROWS_MAX = 12
 """The number of rows in which one call flips a bit."""
 PIECE_BYTES = 24
 PAGE_BYTES = 4096
-INDEXES = ("fresh_tombstones", "quarantined", "unsettled", "unshipped")
+INDEXES = ("fresh_tombstones", "quarantined", "unfinalized", "unshipped")
 
 
 def filter_packets(disk: str, rules: list[str]) -> None:

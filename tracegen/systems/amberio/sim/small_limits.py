@@ -87,7 +87,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.maintenance.tombstone_collector": {"PAGE": _PAGE, "COLLECT_CONCURRENCY": _AT_ONCE, "WATCHED_MAX": (8,)},
     "impl.storage.parts": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,), "PROMISED_BLOCK": (1, 8)},
-    "impl.storage.sqlite.entries": {"HEAD_BYTES_MAX": (400,)},
+    "impl.storage.sqlite.scans": {"HEAD_BYTES_MAX": (400,)},
     "impl.storage.files": {"PENDING_MAX": (1, 8)},
     "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOIN_CONCURRENCY, or a node refuses its own recovery
     "impl.storage.sqlite.rows": {"LONG_HEAD_BYTES": (200,)},

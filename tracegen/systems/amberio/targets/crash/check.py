@@ -83,9 +83,12 @@ def _backup_fault(directory: Path, witness: Witness) -> str | None:
     if not witness.old_rows:
         return None
     try:
-        if _asked(database, "PRAGMA user_version") == [(1,)]:
+        if _asked(database, "PRAGMA user_version") == [(migrate.OLDEST_FORMAT,)]:
             return None
-        is_whole = _asked(migrate.backup_of(database, 1), "SELECT * FROM registers ORDER BY path") == witness.old_rows
+        is_whole = (
+            _asked(migrate.backup_of(database, migrate.OLDEST_FORMAT), "SELECT * FROM registers ORDER BY path")
+            == witness.old_rows
+        )
     except apsw.Error:
         is_whole = False
     return None if is_whole else "the data is neither as it was nor migrated with a whole backup"

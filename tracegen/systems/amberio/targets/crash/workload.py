@@ -13,7 +13,6 @@ from random import Random
 from typing import Final
 
 import apsw
-import msgspec
 
 from impl.cluster.registry.file import DirectoryFile
 from impl.environment import RealDisk
@@ -26,7 +25,7 @@ from impl.storage.engines import Opening, open_engine
 from impl.storage.layout import Layout, Lock
 from impl.storage.memory import Budget
 from impl.storage.parts import PartStore
-from impl.storage.sqlite import migrate
+from impl.storage.sqlite import migrate, pages
 from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
 from impl.storage.steps import Decide
 from impl.storage.store import Store
@@ -223,22 +222,22 @@ async def _all(steps: Iterable[Awaitable[None]]) -> None:
 
 
 def make_old(directory: Path, witness: Witness) -> None:
-    """Create a database in the first format, with a register for each path, as a clean stop would have left it."""
+    """Create a database in the oldest format, with a register for each path, as a clean stop would have left it."""
     directory.mkdir()
     connection = apsw.Connection(str(Layout(directory).database))
+    connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
     connection.pragma("journal_mode", "wal")
     with connection:
-        migrate.FORMATS[0](connection)
-        connection.pragma("user_version", 1)
-        connection.execute("INSERT INTO node VALUES ('incarnation', 7), ('rounds', 3000)")
+        migrate.STEPS[migrate.OLDEST_FORMAT](connection)
+        connection.pragma("user_version", migrate.OLDEST_FORMAT)
+        connection.execute("INSERT INTO node VALUES ('incarnation', 7), ('rounds', 3000), ('disk_generation', 1)")
         for number, path in enumerate(PATHS, start=1):
             body = bytes([number]) * SIZES[number % len(SIZES)]
             ballot = Ballot(number, "n1")
             content_type = "text/plain".ljust(LONG_HEAD_BYTES if number == 1 else 0, "n")
-            fields = (number, False, "e", len(body), content_type, 0)  # and three more, which was all that heads had
-            register = Register(ballot, ballot, Head(*fields, body, (), ()))
+            register = Register(ballot, ballot, Head(number, False, "e", len(body), content_type, 0, body, (), ()))
             witness.answered(path, witness.asks(path, register))
             row = row_of(path, slot_of(path), register)
-            witness.old_rows.append((*row[:6], msgspec.msgpack.encode((*fields, None, (), ())), body))
-        connection.executemany("INSERT INTO registers VALUES (?, ?, ?, ?, ?, ?, ?, ?)", witness.old_rows)
+            witness.old_rows.append(row[:-4] + row[-2:])  # without a summary
+        connection.executemany(f"INSERT INTO registers VALUES ({', '.join('?' * 18)})", witness.old_rows)
     connection.close()

@@ -22,7 +22,7 @@ from tracegen.systems.amberio.targets.store.model import PATHS, Model
 COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
 COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
 """Columns that only save work: nothing is lost with them."""
-INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unsettled", "quarantined")
+INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unfinalized", "quarantined")
 SMALL_TABLES: Final = ("node", "floors", "disk_generations", "behind", "disks", "events")
 
 
