@@ -21,172 +21,157 @@ class S3Error(AmberioError):
 
     message: ClassVar[str] = "We encountered an internal error. Please try again."
 
+    def __init_subclass__(cls, status: int | None = None, code: str = "") -> None:
+        """A class that is declared with a `status` has a code of its own: by default, its name."""
+        if status is not None:
+            cls.code, cls.status = code or cls.__name__, status
+
     def __init__(self, text: str | None = None, *, headers: Pairs = (), **details: str | int | None) -> None:
         super().__init__(text or self.message)
         self.headers = headers
         self.details: Pairs = tuple((name, str(value)) for name, value in details.items() if value is not None)
 
 
-class AccessControlListNotSupported(S3Error):
-    code, status = "AccessControlListNotSupported", 400
+class AccessControlListNotSupported(S3Error, status=400):
     message = "The bucket does not allow ACLs"
     remedy = "Use a bucket policy ([access](access.md))."
 
 
-class AccessDenied(S3Error):
+class AccessDenied(S3Error, status=403):
     """The key, the policy of the bucket or the ACL of the object does not allow this."""
 
-    code, status, message = "AccessDenied", 403, "Access Denied"
+    message = "Access Denied"
     remedy = "Give the reference in the answer to the owner, who can [look up why](iam.md#why-was-this-denied)."
 
 
-class AuthorizationHeaderMalformed(S3Error):
-    code, status = "AuthorizationHeaderMalformed", 400
+class AuthorizationHeaderMalformed(S3Error, status=400):
     message = "The authorization header that you provided is not valid."
     remedy = "Check the header `Authorization`; its region must be the `s3.region` of the cluster."
 
 
-class AuthorizationQueryParametersError(S3Error):
-    code, status = "AuthorizationQueryParametersError", 400
+class AuthorizationQueryParametersError(S3Error, status=400):
     message = "The authorization query parameters that you provided are not valid."
     remedy = "Presign the URL again; it can be valid for up to 7 days."
 
 
-class BadDigest(S3Error):
-    code, status = "BadDigest", 400
+class BadDigest(S3Error, status=400):
     message = "The Content-MD5 or checksum value that you specified did not match what the server received."
     remedy = "Send the request again."
 
 
-class BadRequest(S3Error):
-    code, status, message = "BadRequest", 400, "The request is not one that S3 has."
+class BadRequest(S3Error, status=400):
+    message = "The request is not one that S3 has."
     remedy = "Correct what the message names."
 
 
-class BucketAlreadyExists(S3Error):
-    code, status = "BucketAlreadyExists", 409
+class BucketAlreadyExists(S3Error, status=409):
     message = "The requested bucket name is not available. Select a different name and try again."
     remedy = "Choose another name."
 
 
-class BucketAlreadyOwnedByYou(S3Error):
-    code, status = "BucketAlreadyOwnedByYou", 409
+class BucketAlreadyOwnedByYou(S3Error, status=409):
     message = "Your previous request to create the named bucket succeeded and you already own it."
     remedy = "Go on: the bucket exists, and is yours."
 
 
-class BucketNotEmpty(S3Error):
-    code, status, message = "BucketNotEmpty", 409, "The bucket that you tried to delete is not empty."
+class BucketNotEmpty(S3Error, status=409):
+    message = "The bucket that you tried to delete is not empty."
     remedy = "Delete its objects, with all versions, and its unfinished uploads first."
 
 
-class ConditionalRequestConflict(S3Error):
-    code, status = "ConditionalRequestConflict", 409
+class ConditionalRequestConflict(S3Error, status=409):
     message = "A conflicting operation happened during a conditional write. Try the request again."
     remedy = "Read the object again, then retry."
 
 
-class CorsForbidden(S3Error):
-    code, status = "AccessForbidden", 403
+class CorsForbidden(S3Error, status=403, code="AccessForbidden"):
     message = "CORSResponse: This CORS request is not allowed."
     remedy = "Allow the origin and method in the CORS configuration of the bucket."
 
 
-class EntityTooLarge(S3Error):
-    code, status = "EntityTooLarge", 400
+class EntityTooLarge(S3Error, status=400):
     message = "Your proposed upload exceeds the maximum allowed object size."
     remedy = "Send less, or raise `limits.object_bytes_max`."
 
 
-class EntityTooSmall(S3Error):
-    code, status = "EntityTooSmall", 400
+class EntityTooSmall(S3Error, status=400):
     message = "Your proposed upload is smaller than the minimum allowed object size."
     remedy = "Use larger parts; only the last may be smaller than `s3.part_bytes_min`."
 
 
-class ExpiredToken(S3Error):
-    code, status, message = "ExpiredToken", 400, "The provided token has expired."
+class ExpiredToken(S3Error, status=400):
+    message = "The provided token has expired."
     remedy = "Get a new session from STS."
 
 
-class IllegalLocationConstraintException(S3Error):
-    code, status = "IllegalLocationConstraintException", 400
+class IllegalLocationConstraintException(S3Error, status=400):
     message = "The specified location constraint is not the region of this cluster."
     remedy = "Name the `s3.region` of the cluster, or none."
 
 
-class IllegalVersioningConfigurationException(S3Error):
-    code, status = "IllegalVersioningConfigurationException", 400
+class IllegalVersioningConfigurationException(S3Error, status=400):
     message = "The versioning configuration specified in the request is invalid."
     remedy = "Set the status to `Enabled` or `Suspended`."
 
 
-class IncompleteBody(S3Error):
-    code, status = "IncompleteBody", 400
+class IncompleteBody(S3Error, status=400):
     message = "You did not provide the number of bytes specified by the Content-Length HTTP header."
     remedy = "Send the request again, with all bytes."
 
 
-class IncorrectNumberOfFilesInPostRequest(S3Error):
-    code, status = "IncorrectNumberOfFilesInPostRequest", 400
+class IncorrectNumberOfFilesInPostRequest(S3Error, status=400):
     message = "POST requires exactly one file upload per request."
     remedy = "Send one file in each form."
 
 
-class InvalidAccessKeyId(S3Error):
-    code, status = "InvalidAccessKeyId", 403
+class InvalidAccessKeyId(S3Error, status=403):
     message = "The access key ID that you provided does not exist in our records."
     remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](iam.md)."
 
 
-class InvalidArgument(S3Error):
-    code, status, message = "InvalidArgument", 400, "An argument of the request is not valid."
+class InvalidArgument(S3Error, status=400):
+    message = "An argument of the request is not valid."
     remedy = "Correct the argument that the message names."
 
 
-class InvalidBucketAclWithObjectOwnership(S3Error):
-    code, status = "InvalidBucketAclWithObjectOwnership", 400
+class InvalidBucketAclWithObjectOwnership(S3Error, status=400):
     message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
     remedy = "Make the bucket's ACL private first."
 
 
-class InvalidBucketName(S3Error):
-    code, status, message = "InvalidBucketName", 400, "The specified bucket is not valid."
+class InvalidBucketName(S3Error, status=400):
+    message = "The specified bucket is not valid."
     remedy = "Use 3 to 63 lower-case letters, digits, dots and hyphens."
 
 
-class InvalidBucketState(S3Error):
-    code, status, message = "InvalidBucketState", 409, "The request is not valid for the current state of the bucket."
+class InvalidBucketState(S3Error, status=409):
+    message = "The request is not valid for the current state of the bucket."
     remedy = "Enable versioning first, and keep it enabled: object lock and replication need it."
 
 
-class InvalidChunkSizeError(S3Error):
+class InvalidChunkSizeError(S3Error, status=403):
     """A signed chunk is buffered until its signature is verified, so its size is limited."""
 
-    code, status, message = "InvalidChunkSizeError", 403, "The chunk is larger than is allowed here."
+    message = "The chunk is larger than is allowed here."
     remedy = "Use smaller chunks."
 
 
-class InvalidDigest(S3Error):
-    code, status = "InvalidDigest", 400
+class InvalidDigest(S3Error, status=400):
     message = "The Content-MD5 or checksum value that you specified is not valid."
     remedy = "Send the digest in base64, with the length of its algorithm."
 
 
-class InvalidEncryptionAlgorithm(S3Error):
-    code, status = "InvalidEncryptionAlgorithmError", 400
+class InvalidEncryptionAlgorithm(S3Error, status=400, code="InvalidEncryptionAlgorithmError"):
     message = "The Encryption request you specified is not valid. Supported value: AES256."
     remedy = "Name AES256 as the algorithm of your key."
 
 
-class InvalidObjectState(S3Error):
-    code, status = "InvalidObjectState", 403
+class InvalidObjectState(S3Error, status=403):
     message = "Restore is not allowed for the object's current storage class"
     remedy = "Just read the object: no [lifecycle](lifecycle.md) rule has moved it."
 
 
-class InvalidPart(S3Error):
-    code, status = "InvalidPart", 400
+class InvalidPart(S3Error, status=400):
     message = (
         "One or more of the specified parts could not be found. The part might not have been uploaded, or the "
         "specified entity tag might not have matched the part's entity tag."
@@ -194,198 +179,179 @@ class InvalidPart(S3Error):
     remedy = "Complete the upload with the ETags that the parts were answered with."
 
 
-class InvalidPartNumber(S3Error):
-    code, status, message = "InvalidPartNumber", 416, "The requested partnumber is not satisfiable"
+class InvalidPartNumber(S3Error, status=416):
+    message = "The requested partnumber is not satisfiable"
     remedy = "Ask for a part that the object has."
 
 
-class InvalidPartOrder(S3Error):
-    code, status = "InvalidPartOrder", 400
+class InvalidPartOrder(S3Error, status=400):
     message = "The list of parts was not in ascending order. The parts list must be specified in order by part number."
     remedy = "List the parts in ascending order."
 
 
-class InvalidPolicyDocument(S3Error):
-    code, status = "InvalidPolicyDocument", 400
+class InvalidPolicyDocument(S3Error, status=400):
     message = "The content of the form does not meet the conditions specified in the policy document."
     remedy = "Make the fields of the form fit its policy, or change the policy."
 
 
-class InvalidQuery(S3Error):
-    code, status = "InvalidQuery", 400
+class InvalidQuery(S3Error, status=400):
     message = "The SQL expression is not valid, does not fit the object, or exceeds a limit."
     remedy = "Correct what the message names ([queries](select.md))."
 
 
-class InvalidRange(S3Error):
-    code, status, message = "InvalidRange", 416, "The requested range is not satisfiable"
+class InvalidRange(S3Error, status=416):
+    message = "The requested range is not satisfiable"
     remedy = "Ask for bytes that the object has."
 
 
-class InvalidRequest(S3Error):
-    code, status, message = "InvalidRequest", 400, "The request is not valid."
+class InvalidRequest(S3Error, status=400):
+    message = "The request is not valid."
     remedy = "Correct what the message names."
 
 
-class InvalidRetentionPeriod(S3Error):
-    code, status = "InvalidRetentionPeriod", 400
+class InvalidRetentionPeriod(S3Error, status=400):
     message = "The default retention period must be between one day and 100 years."
     remedy = "Correct `Days` or `Years`."
 
 
-class InvalidStorageClass(S3Error):
-    code, status, message = "InvalidStorageClass", 400, "The storage class you specified is not valid"
+class InvalidStorageClass(S3Error, status=400):
+    message = "The storage class you specified is not valid"
     remedy = "Leave out the header `x-amz-storage-class`."
 
 
-class InvalidTag(S3Error):
-    code, status = "InvalidTag", 400
+class InvalidTag(S3Error, status=400):
     message = "The tag provided was not a valid tag."
     remedy = "Correct the tag that the message names."
 
 
-class InvalidTargetBucketForLogging(S3Error):
-    code, status = "InvalidTargetBucketForLogging", 400
+class InvalidTargetBucketForLogging(S3Error, status=400):
     message = "The target bucket for logging does not exist, has another owner, or has a default retention."
     remedy = "Create a bucket for the logs, with the same account."
 
 
-class InvalidToken(S3Error):
-    code, status, message = "InvalidToken", 400, "The provided token is malformed or otherwise not valid."
+class InvalidToken(S3Error, status=400):
+    message = "The provided token is malformed or otherwise not valid."
     remedy = "Send a session's token with its key and no other; if the session was revoked, get a new one."
 
 
-class InvalidURI(S3Error):
-    code, status, message = "InvalidURI", 400, "Couldn't parse the specified URI."
+class InvalidURI(S3Error, status=400):
+    message = "Couldn't parse the specified URI."
     remedy = "Percent-encode the key in UTF-8."
 
 
-class KeyTooLongError(S3Error):
-    code, status, message = "KeyTooLongError", 400, "Your key is too long"
+class KeyTooLongError(S3Error, status=400):
+    message = "Your key is too long"
     remedy = "Use a shorter key."
 
 
-class MalformedACLError(S3Error):
-    code, status = "MalformedACLError", 400
+class MalformedACLError(S3Error, status=400):
     message = "The XML you provided was not well-formed or did not validate against our published schema"
     remedy = "Correct the XML, or use the header `x-amz-acl`."
 
 
-class MalformedPOSTRequest(S3Error):
-    code, status = "MalformedPOSTRequest", 400
+class MalformedPOSTRequest(S3Error, status=400):
     message = "The body of your POST request is not well-formed multipart/form-data."
     remedy = "Send the form as browsers do."
 
 
-class MalformedPolicy(S3Error):
-    code, status, message = "MalformedPolicy", 400, "This policy contains invalid Json"
+class MalformedPolicy(S3Error, status=400):
+    message = "This policy contains invalid Json"
     remedy = "Correct the place in the policy that the message names."
 
 
-class MalformedTrailerError(S3Error):
+class MalformedTrailerError(S3Error, status=400):
     """Trailing headers that are malformed, or differ from those announced in x-amz-trailer; nothing was written."""
 
-    code, status = "MalformedTrailerError", 400
     message = "The request contained trailing data that was not well-formed or did not conform to our published schema."
     remedy = "Send the trailing headers that `x-amz-trailer` announces."
 
 
-class MalformedXML(S3Error):
-    code, status = "MalformedXML", 400
+class MalformedXML(S3Error, status=400):
     message = "The XML you provided was not well-formed or did not validate against our published schema"
     remedy = "Correct the XML where the message says."
 
 
-class MaxMessageLengthExceeded(S3Error):
-    code, status, message = "MaxMessageLengthExceeded", 400, "Your request was too large."
+class MaxMessageLengthExceeded(S3Error, status=400):
+    message = "Your request was too large."
     remedy = "Send less at a time, such as fewer keys to delete."
 
 
-class MaxPostPreDataLengthExceeded(S3Error):
-    code, status = "MaxPostPreDataLengthExceededError", 400
+class MaxPostPreDataLengthExceeded(S3Error, status=400, code="MaxPostPreDataLengthExceededError"):
     message = "Your POST request fields preceding the upload file were too large."
     remedy = "Send shorter fields."
 
 
-class MetadataTooLarge(S3Error):
-    code, status = "MetadataTooLarge", 400
+class MetadataTooLarge(S3Error, status=400):
     message = "Your metadata headers exceed the maximum allowed metadata size"
     remedy = "Store less metadata with the object."
 
 
-class MethodNotAllowed(S3Error):
-    code, status = "MethodNotAllowed", 405
+class MethodNotAllowed(S3Error, status=405):
     message = "The specified method is not allowed against this resource."
     remedy = "Use another method; [S3 operations](s3.md) lists them."
 
 
-class MissingContentLength(S3Error):
-    code, status = "MissingContentLength", 411
+class MissingContentLength(S3Error, status=411):
     message = "You must provide the Content-Length HTTP header."
     remedy = "Send the header `Content-Length`, or `x-amz-decoded-content-length`."
 
 
-class MissingRequestBody(S3Error):
-    code, status, message = "MissingRequestBodyError", 400, "Request Body is empty"
+class MissingRequestBody(S3Error, status=400, code="MissingRequestBodyError"):
+    message = "Request Body is empty"
     remedy = "Send the document that the operation takes."
 
 
-class MissingSecurityHeader(S3Error):
-    code, status, message = "MissingSecurityHeader", 400, "Your request is missing a required header."
+class MissingSecurityHeader(S3Error, status=400):
+    message = "Your request is missing a required header."
     remedy = "Send the header that the message names."
 
 
-class NoSuchBucket(S3Error):
-    code, status, message = "NoSuchBucket", 404, "The specified bucket does not exist"
+class NoSuchBucket(S3Error, status=404):
+    message = "The specified bucket does not exist"
     remedy = "Check the name of the bucket, or create it."
 
 
-class NoSuchBucketPolicy(S3Error):
-    code, status, message = "NoSuchBucketPolicy", 404, "The bucket policy does not exist"
+class NoSuchBucketPolicy(S3Error, status=404):
+    message = "The bucket policy does not exist"
     remedy = "None is needed: the bucket has no policy."
 
 
-class NoSuchCORSConfiguration(S3Error):
-    code, status = "NoSuchCORSConfiguration", 404
+class NoSuchCORSConfiguration(S3Error, status=404):
     message = "The CORS configuration does not exist"
     remedy = "None is needed: the bucket allows no other origins."
 
 
-class NoSuchConfiguration(S3Error):
-    code, status, message = "NoSuchConfiguration", 404, "The specified configuration does not exist."
+class NoSuchConfiguration(S3Error, status=404):
+    message = "The specified configuration does not exist."
     remedy = "None is needed: no bucket has analytics, inventories, request metrics or intelligent tiering here."
 
 
-class NoSuchKey(S3Error):
-    code, status, message = "NoSuchKey", 404, "The specified key does not exist."
+class NoSuchKey(S3Error, status=404):
+    message = "The specified key does not exist."
     remedy = "Check the key; it may have been deleted."
 
 
-class NoSuchLifecycleConfiguration(S3Error):
-    code, status = "NoSuchLifecycleConfiguration", 404
+class NoSuchLifecycleConfiguration(S3Error, status=404):
     message = "The lifecycle configuration does not exist"
     remedy = "None is needed: the bucket has no such rules."
 
 
-class NoSuchObjectLockConfiguration(S3Error):
-    code, status = "NoSuchObjectLockConfiguration", 404
+class NoSuchObjectLockConfiguration(S3Error, status=404):
     message = "The specified object does not have a ObjectLock configuration"
     remedy = "None is needed: the version has no retention, or never had a legal hold."
 
 
-class NoSuchPublicAccessBlockConfiguration(S3Error):
-    code, status = "NoSuchPublicAccessBlockConfiguration", 404
+class NoSuchPublicAccessBlockConfiguration(S3Error, status=404):
     message = "The public access block configuration was not found"
     remedy = "Put one, if public access should be blocked."
 
 
-class NoSuchTagSet(S3Error):
-    code, status, message = "NoSuchTagSet", 404, "The TagSet does not exist"
+class NoSuchTagSet(S3Error, status=404):
+    message = "The TagSet does not exist"
     remedy = "None is needed: the bucket has no tags."
 
 
-class NoSuchUpload(S3Error):
-    code, status = "NoSuchUpload", 404
+class NoSuchUpload(S3Error, status=404):
     message = (
         "The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or "
         "completed."
@@ -393,80 +359,71 @@ class NoSuchUpload(S3Error):
     remedy = "Look whether the object is there; otherwise, begin a new upload."
 
 
-class NoSuchVersion(S3Error):
-    code, status, message = "NoSuchVersion", 404, "The specified version does not exist."
+class NoSuchVersion(S3Error, status=404):
+    message = "The specified version does not exist."
     remedy = "Check the version id; the version may have been deleted."
 
 
-class NoSuchWebsiteConfiguration(S3Error):
-    code, status = "NoSuchWebsiteConfiguration", 404
+class NoSuchWebsiteConfiguration(S3Error, status=404):
     message = "The specified bucket does not have a website configuration"
     remedy = "Give the bucket one ([websites](website.md))."
 
 
-class NotImplementedByS3(S3Error):
+class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
     """A feature of S3 that is not supported here, or an input that is unknown."""
 
-    code, status = "NotImplemented", 501
     message = "A header or query you provided implies functionality that is not implemented."
     remedy = "Leave out what the message names; [S3 operations](s3.md) lists what is supported."
 
 
-class ObjectLockConfigurationNotFound(S3Error):
-    code, status = "ObjectLockConfigurationNotFoundError", 404
+class ObjectLockConfigurationNotFound(S3Error, status=404, code="ObjectLockConfigurationNotFoundError"):
     message = "Object Lock configuration does not exist for this bucket"
     remedy = "Enable [object lock](object-lock.md) if you need it."
 
 
-class OperationAborted(S3Error):
-    code, status = "OperationAborted", 409
+class OperationAborted(S3Error, status=409):
     message = "A conflicting conditional operation is currently in progress against this resource. Try again."
     remedy = "Try again."
 
 
-class OwnershipControlsNotFound(S3Error):
-    code, status = "OwnershipControlsNotFoundError", 404
+class OwnershipControlsNotFound(S3Error, status=404, code="OwnershipControlsNotFoundError"):
     message = "The bucket ownership controls were not found"
     remedy = "None is needed: the bucket's owner then owns all objects, and ACLs count."
 
 
-class PreconditionFailed(S3Error):
-    code, status = "PreconditionFailed", 412
+class PreconditionFailed(S3Error, status=412):
     message = "At least one of the pre-conditions you specified did not hold"
     remedy = "Read the object again, then decide anew."
 
 
-class ReplicationConfigurationNotFound(S3Error):
-    code, status = "ReplicationConfigurationNotFoundError", 404
+class ReplicationConfigurationNotFound(S3Error, status=404, code="ReplicationConfigurationNotFoundError"):
     message = "The replication configuration was not found"
     remedy = "None is needed: the bucket has no such rules."
 
 
-class RequestExpired(S3Error):
-    code, status, message = "AccessDenied", 403, "Request has expired"
+class RequestExpired(S3Error, status=403, code="AccessDenied"):
+    message = "Request has expired"
     remedy = "Sign the request, or presign the URL, again."
 
 
-class RequestIsNotMultiPartContent(S3Error):
-    code, status = "RequestIsNotMultiPartContent", 400
+class RequestIsNotMultiPartContent(S3Error, status=400):
     message = "Bucket POST must be of the enclosure type multipart/form-data."
     remedy = "Set the enctype of the form to `multipart/form-data`."
 
 
-class RequestTimeTooSkewed(S3Error):
-    code, status = "RequestTimeTooSkewed", 403
+class RequestTimeTooSkewed(S3Error, status=403):
     message = "The difference between the request time and the current time is too large."
     remedy = "Set the clocks of client and node; they may differ by 15 minutes."
 
 
-class ServerSideEncryptionConfigurationNotFound(S3Error):
-    code, status = "ServerSideEncryptionConfigurationNotFoundError", 404
+class ServerSideEncryptionConfigurationNotFound(
+    S3Error, status=404, code="ServerSideEncryptionConfigurationNotFoundError"
+):
     message = "The server side encryption configuration was not found"
     remedy = "None is needed: the bucket encrypts only the objects whose requests ask for it."
 
 
-class SignatureDoesNotMatch(S3Error):
-    code, status = "SignatureDoesNotMatch", 403
+class SignatureDoesNotMatch(S3Error, status=403):
     message = (
         "The request signature we calculated does not match the signature you provided. Check your key and signing "
         "method."
@@ -474,26 +431,23 @@ class SignatureDoesNotMatch(S3Error):
     remedy = "Check the secret, and that no proxy changes the host, the path or signed headers."
 
 
-class UnexpectedContent(S3Error):
-    code, status, message = "UnexpectedContent", 400, "This request does not support content"
+class UnexpectedContent(S3Error, status=400):
+    message = "This request does not support content"
     remedy = "Send the request without a body."
 
 
-class UnresolvableGrantByEmailAddress(S3Error):
-    code, status = "UnresolvableGrantByEmailAddress", 400
+class UnresolvableGrantByEmailAddress(S3Error, status=400):
     message = "Accounts have no e-mail addresses here."
     remedy = "Name the grantee by its canonical user id."
 
 
-class UserKeyMustBeSpecified(S3Error):
-    code, status = "UserKeyMustBeSpecified", 400
+class UserKeyMustBeSpecified(S3Error, status=400):
     message = (
         "The bucket POST must contain the specified field name. If it is specified, check the order of the fields."
     )
     remedy = "Add the field `key` before the file."
 
 
-class XAmzContentSHA256Mismatch(S3Error):
-    code, status = "XAmzContentSHA256Mismatch", 400
+class XAmzContentSHA256Mismatch(S3Error, status=400):
     message = "The provided 'x-amz-content-sha256' header does not match what was computed."
     remedy = "Send the request again; if it fails again, check how the client hashes bodies."

@@ -8,6 +8,7 @@ part gets what it depends on as constructor arguments, and nothing runs until al
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -42,6 +43,7 @@ from impl.api.internal.replica import InternalApi
 from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
 from impl.api.native.archive import ArchiveApi
+from impl.api.s3.remote import S3Remote
 from impl.api.s3.upload_metrics import UploadMetrics
 from impl.background import Job, JobGroup, task_metrics
 from impl.cluster.secret import Secret
@@ -60,6 +62,7 @@ from impl.server.start import NodeConfig
 from impl.server.stopping import StopSignals, first_of
 from impl.services.admin.audit_log import AuditLog
 from impl.services.jobs.delivery import DeliveryClient
+from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.volumes.log.trace import Trace
 from impl.services.volumes.service import VolumeService
 from impl.workers.pool import Workers
@@ -126,7 +129,8 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
         await built.close()
         raise
     runtime.serve_buckets(
-        server.services.buckets.adopt if settings.s3.enabled else no_bucket, server.services.s3.end_uploads
+        server.services.buckets.adopt if settings.s3.enabled else no_bucket,
+        server.services.buckets.uploads.end_leftovers,
     )
     server.jobs.start()
     return server
@@ -165,7 +169,9 @@ class Server(Collector):
         upload_metrics = UploadMetrics(node, runtime.replica, services.s3.upload_meter, clock)
         self.jobs = JobGroup(
             runtime,
-            services.s3.jobs(environment.delivery_client),
+            services.lifecycle,
+            services.access_logs,
+            Dispatcher(services.buckets, environment.delivery_client, partial(S3Remote, environment.delivery_client)),
             JobGroup(upload_metrics, is_enabled=settings.jobs.upload_metrics),
             JobGroup(services.table_maintenance, is_enabled=settings.catalog.enabled),
             JobGroup(services.rotation, is_enabled=settings.jobs.key_rotation),
@@ -227,11 +233,11 @@ class Server(Collector):
             self._audit,
             TracesAdmin(settings.trace, runtime.flush, relay, clock),
             VolumesAdmin(self.volumes, relay),
-            BucketsAdmin(node, services.quotas, random),
+            BucketsAdmin(services.buckets),
             ConfigurationAdmin(node, services.keys, random),
             durability,
             EncryptionAdmin(services.rotation, clock, settings.log.retention_s if runtime.log_tier else 0),
-            LifecycleAdmin(services.buckets),
+            LifecycleAdmin(services.buckets, services.lifecycle),
             LogAdmin(node, runtime.log_tier, services.buckets, services.rotation),
             SharingAdmin(services.shares),
         )

@@ -28,12 +28,14 @@ from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
 from impl.node.interface import ObjectNode
 from impl.request_scope import DocumentBudget
+from impl.services.buckets.service import Buckets
 from impl.services.catalog import maintenance
 from impl.services.catalog.errors import NotInstalled
-from impl.services.catalog.files import Objects
 from impl.services.catalog.warehouse import Catalog
 from impl.services.encryption.rotation import Rotation
 from impl.services.encryption.service import Encryption
+from impl.services.jobs.access_logs import AccessLogs
+from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.writers import Writers
 from impl.services.sharing.registry import Registry
@@ -57,8 +59,8 @@ class Services:
         s3 = settings.s3
         self._settings = settings
         self.documents = DocumentBudget(settings.limits.documents_bytes_max, settings.limits.documents_wait_s)
-        self.quotas = quotas = Quotas(node, clock, spool_directory)
-        self.writers = writers = Writers(node, s3.rules)
+        quotas = Quotas(node, clock, spool_directory)
+        writers = Writers(node, s3.rules)
 
         self.keys = ClusterKeys(node, master_keys(settings))
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
@@ -69,26 +71,18 @@ class Services:
         self.verifier = verifier = Verifier(access_keys, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
         self.iam = IamApi(node, verifier, settings.access.oidc_issuers)
 
-        self.s3 = S3Api(
-            node,
-            s3,
-            verifier,
-            clock,
-            iam=self.iam.handle,
-            encryption=encryption,
-            writers=writers,
-            quotas=quotas,
-            workers=workers,
+        self.buckets = buckets = Buckets(
+            node, clock, random, s3.region, directory=directory, encryption=encryption, writers=writers, quotas=quotas
         )
-        self.buckets = self.s3.buckets
-        self.native = NativeApi(node, encryption, writers, quotas)
-        self._ownership = OwnershipApi(node, verifier, clock)
-        self._guard = Guard(
-            node, verifier, clock, settings.native, settings.monitoring, self.buckets.guard, quotas=quotas
-        )
+        self.lifecycle = Lifecycle(buckets)
+        self.access_logs = AccessLogs(buckets)
 
-        files = Objects(writers, encryption, self.buckets.guard, quotas, random)
-        self.catalog = Catalog(files, directory, workers, s3.region, settings.native.anonymous)
+        self.s3 = S3Api(buckets, s3, verifier, iam=self.iam.handle, logs=self.access_logs, workers=workers)
+        self.native = NativeApi(buckets)
+        self._ownership = OwnershipApi(buckets)
+        self._guard = Guard(buckets, verifier, settings.native, settings.monitoring)
+
+        self.catalog = Catalog(buckets, workers, settings.native.anonymous)
         self.shares = Registry(self.catalog)
         self.table_maintenance = BackgroundTask(
             "tables",

@@ -11,7 +11,7 @@ from impl.api.iam.tests.rig import OWNER, Iam
 from impl.api.iceberg.api import IcebergApi
 from impl.protocol.change import NO_CONDITION
 from impl.request_scope import DocumentBudget
-from impl.services.buckets.registers import write_bucket
+from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket
 from tracegen.systems.amberio.features import appends
 

@@ -1,17 +1,13 @@
 """The buckets of all accounts, their usage and their quotas."""
 
-from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http import arguments
-from impl.environment import Random
-from impl.errors import NeverWritten
-from impl.node.interface import ObjectNode
-from impl.services.buckets.registers import change_bucket, read_bucket
-from impl.services.objects.quotas import Quotas, Usage
+from impl.services.buckets.service import Buckets
+from impl.services.objects.quotas import Usage
 from impl.services.rules.bucket import START, Bucket, Quota, Versioning
 
 PAGE: Final = 100
@@ -63,27 +59,24 @@ class NewQuota(Quota, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class BucketsAdmin:
     """The operations on buckets."""
 
-    def __init__(self, node: ObjectNode, quotas: Quotas, random: Random) -> None:
-        self._node = node
-        self._quotas = quotas
-        self._random = random
+    def __init__(self, buckets: Buckets) -> None:
+        self._buckets = buckets
 
     @endpoint("GET", "/buckets", "ListBuckets")
     async def page(self, asked: BucketsQuery) -> BucketsPage:
         """A page of the buckets of all accounts."""
-        listing = await self._node.list(START, PAGE, arguments.decode_cursor(asked.cursor), False)
+        listing = await self._buckets.node.list(START, PAGE, arguments.decode_cursor(asked.cursor), False)
         items = []
         for path, _ in listing.items:
-            with suppress(NeverWritten):
-                bucket = await read_bucket(self._node, path.removeprefix(START))  # a list has no documents
+            if bucket := await self._buckets.find(path.removeprefix(START)):  # a list has no documents
                 items.append(BucketItem(bucket.name, bucket.owner, bucket.created_ms, bucket.versioning, _of(bucket)))
         return BucketsPage(items, listing.next_after and arguments.encode_cursor(listing.next_after))
 
     @endpoint("GET", "/buckets/{bucket}/usage", "GetBucketUsage", needs=("s3:ListBucket",))
     async def usage(self, asked: UsageQuery) -> BucketUsage:
         """The objects and bytes in a bucket, found by listing it, and its quota."""
-        bucket = await read_bucket(self._node, asked.bucket)
-        return BucketUsage(await self._quotas.usage(bucket, asked.fresh), _of(bucket))
+        bucket = await self._buckets.get(asked.bucket)
+        return BucketUsage(await self._buckets.quotas.usage(bucket, asked.fresh), _of(bucket))
 
     @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
     async def put_quota(self, asked: NewQuota) -> Quota:
@@ -93,7 +86,7 @@ class BucketsAdmin:
         def edit(bucket: Bucket) -> Bucket:
             return bucket.with_documents(quota=None if quota == Quota() else quota)
 
-        await change_bucket(self._node, asked.bucket, edit, self._random.token())
+        await self._buckets.change(await self._buckets.get(asked.bucket), edit, self._buckets.random.token())
         return quota
 
 

@@ -25,11 +25,12 @@ from impl.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.s3_errors import AccessDenied
-from impl.services.buckets.registers import TRIES_MAX, write_bucket
+from impl.services.buckets.service import write_bucket
 from impl.services.registers import live_head, walk, whole_body
 from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
+TRIES_MAX: Final = 8
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
 Result = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]
 """The last two leave a bucket of imported objects closed: an account is `different`, or its owner may have changed."""

@@ -48,9 +48,9 @@ class LifecycleSteps(msgspec.Struct, frozen=True):
 class LifecycleAdmin:
     """The operations on lifecycle rules that S3 lacks."""
 
-    def __init__(self, buckets: Buckets) -> None:
+    def __init__(self, buckets: Buckets, lifecycle: Lifecycle) -> None:
         self._buckets = buckets
-        self._lifecycle = Lifecycle(buckets)
+        self._lifecycle = lifecycle
 
     @endpoint("GET", "/buckets/{bucket}/lifecycle", "GetLifecycleSteps", needs=_NEEDS)
     async def explain(self, asked: LifecycleQuestion) -> LifecycleSteps:

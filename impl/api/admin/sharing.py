@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.api.iceberg.operations.call import origin_of
 from impl.errors import InvalidArgument, NeverWritten
 from impl.services.catalog.entries import checked, dotted
 from impl.services.catalog.errors import AlreadyExists
@@ -218,7 +217,7 @@ class SharingAdmin:
     def _token(self, name: str, lifetime_s: int, request: Request) -> tuple[Token, Profile]:
         random, expires_s = self._catalog.random, self._catalog.clock.now_ms() // 1000 + lifetime_s
         text, until = f"{name.lower()}.{random.token()}{random.token()}", datetime.fromtimestamp(expires_s, UTC)
-        profile = Profile(1, f"{origin_of(request)}/delta-sharing/v1", text, f"{until:%Y-%m-%dT%H:%M:%S}.000Z")
+        profile = Profile(1, f"{request.base_url}/delta-sharing/v1", text, f"{until:%Y-%m-%dT%H:%M:%S}.000Z")
         return Token(digest_of(text), expires_s * 1000), profile
 
 

@@ -1,14 +1,16 @@
-"""Parses and checks URLs, query arguments and headers: paths, versions, cursors, write ids. Pure."""
+"""Parses and checks URLs, query arguments, headers and JSON bodies: paths, versions, cursors, write ids. Pure."""
 
 import base64
 import binascii
 import re
 import unicodedata
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Final, TypeVar
 from urllib.parse import unquote_to_bytes
 
-from impl.errors import InvalidArgument, InvalidPath, RangeNotSatisfiable
+import msgspec
+
+from impl.errors import AmberioError, InvalidArgument, InvalidPath, RangeNotSatisfiable
 from impl.model import NULL_VERSION, PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
 
 WRITE_ID: Final = re.compile(r"[\x20-\x7e]{1,128}")
@@ -17,8 +19,10 @@ CONTENT_TYPE_UNKNOWN: Final = "application/octet-stream"
 LIST_LIMIT_MAX: Final = 1000
 RAW_PATH_BYTES_MAX: Final = 63 + 1 + 1024
 """The longest bucket name, a slash, and the longest key."""
-VERSION_DIGITS_MAX: Final = 18
+DIGITS_MAX: Final = 18
 _PLAIN: Final = re.compile(r"(?:[A-Za-z0-9_~-][A-Za-z0-9_.~-]*)(?:/[A-Za-z0-9_~-][A-Za-z0-9_.~-]*)*")
+
+T = TypeVar("T")
 
 
 def object_path(encoded: str) -> str:
@@ -90,11 +94,24 @@ def _utf8(raw: bytes, what: str) -> str:
         raise InvalidPath(f"the {what} {raw[:80]!r} is not valid UTF-8; percent-encode its UTF-8 bytes") from None
 
 
+def is_number(text: str, low: int = 0, high: int = 10**DIGITS_MAX) -> bool:
+    """Is this a whole number from `low` to `high`? `int` alone would accept signs, spaces and other scripts."""
+    return text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX and low <= int(text) <= high
+
+
+def json_body(body: bytes, kind: type[T], error: type[AmberioError] = InvalidArgument) -> T:
+    """A JSON body; an empty one is an empty object. Raises `error`."""
+    try:
+        return msgspec.json.decode(body or b"{}", type=kind)
+    except (msgspec.DecodeError, ValueError, RecursionError) as cause:
+        raise error(f"the body is not valid: {str(cause)[:200]}") from None
+
+
 def list_limit(text: str | None) -> int:
     """The page size, 1 to 1000; 1000 if missing. Raises InvalidArgument."""
     if text is None:
         return LIST_LIMIT_MAX
-    if not (text.isascii() and text.isdigit() and len(text) <= 4 and 1 <= int(text) <= LIST_LIMIT_MAX):
+    if not is_number(text, 1, LIST_LIMIT_MAX):
         raise InvalidArgument(f"limit is {text[:80]!r}; use a whole number from 1 to {LIST_LIMIT_MAX}")
     return int(text)
 
@@ -117,7 +134,7 @@ def version_id(text: str | None) -> int | None:
         return None
     if text == "null":
         return NULL_VERSION
-    if not (text.isascii() and text.isdigit() and len(text) <= VERSION_DIGITS_MAX) or text.startswith("0"):
+    if not is_number(text) or text.startswith("0"):
         raise InvalidArgument(f"version is {text[:40]!r}; give the generation that made it, or null")
     return int(text)
 
@@ -137,7 +154,7 @@ def span(start: str | None, end: str | None, size_bytes: int) -> tuple[int, int]
 
 
 def _offset(name: str, text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= VERSION_DIGITS_MAX):
+    if not is_number(text):
         raise InvalidArgument(f"{name} is {text[:40]!r}; give a number of bytes")
     return int(text)
 
@@ -175,3 +192,11 @@ def content_type(text: str | None) -> str:
     if not CONTENT_TYPE.fullmatch(text):
         raise InvalidArgument(f"content-type is {text[:80]!r}; use up to 256 printable ASCII characters")
     return text
+
+
+def matched(url: str, path: Sequence[str]) -> dict[str, str] | None:
+    """The segments of a path that stand for the {variables} of a URL; None if it is another URL."""
+    pairs = list(zip(wanted := url.split("/")[1:], path, strict=False))
+    if len(wanted) != len(path) or not all(given and (name == given or name[0] == "{") for name, given in pairs):
+        return None
+    return {name[1:-1]: given for name, given in pairs if name[0] == "{"}

@@ -8,6 +8,7 @@ import re
 from email.utils import parsedate_to_datetime
 from typing import Final, Literal
 
+from impl.api.http.arguments import is_number
 from impl.errors import InvalidArgument
 from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Condition
@@ -43,7 +44,7 @@ def write_condition(if_match: str | None, if_none_match: str | None, if_generati
 
 
 def _generation(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= 16 and int(text) <= GENERATION_MAX):
+    if not is_number(text, 0, GENERATION_MAX):
         raise InvalidArgument(f"x-amberio-if-generation is {text[:80]!r}; use a whole number, 0 for never written")
     return int(text)
 

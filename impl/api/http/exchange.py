@@ -103,7 +103,7 @@ class Request:
         self.tls_version: str | None = None
         self.span: Span | None = None
         self.written: Written | None = None
-        """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's responses have."""
+        """What a successful write did: for gRPC, which reports more of it than S3, and for the native guard."""
         self.operation: str | None = None
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
@@ -129,6 +129,11 @@ class Request:
     def origin(self, stamp: Stamp | None = None) -> Origin:
         """What notifications report of it. `stamp` marks its changes as replicated."""
         return Origin(self.operation or "", self.request_id, self.account, self.source_ip, stamp)
+
+    @property
+    def base_url(self) -> str:
+        """The URL of this cluster, as the client reaches it."""
+        return f"{'https' if self.is_tls else 'http'}://{self.header(b'host') or ''}"
 
     @property
     def is_grpc(self) -> bool:

@@ -12,11 +12,11 @@ from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
 from impl.access.iam.records import DeletedTenant, Entity, Role, Tenant
 from impl.access.policy import Policy, or_deny_all, parse, parse_trust
 from impl.api.iam import keys
-from impl.api.iam.call import PAGE_MAX, Call
+from impl.api.iam.call import Call
 from impl.api.iam.wire import Result, date
 from impl.errors import Conflict
-from impl.model import Head
 from impl.node.interface import ObjectNode
+from impl.services.registers import walk
 from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
@@ -67,7 +67,7 @@ class Tenants:
 
     async def list_all(self, call: Call) -> Result:
         """ListTenants."""
-        revisions = [await self._directory.accounts.read(id_) async for id_, _ in self._below(store.START)]
+        revisions = [await self._directory.accounts.read(id_) async for id_ in self._account_ids()]
         found = (revision.account.find(Tenant, revision.account.name) for revision in revisions if revision)
         return call.page("Tenants", ((tenant.name, tenant) for tenant in found if tenant), _shape)
 
@@ -88,21 +88,15 @@ class Tenants:
             name, head = path.removeprefix(buckets.START), await holder.head(path)
             if head is not None and not head.deleted and _bucket_names(buckets.of_head(name, head), account):
                 return f"rights to the bucket {name}"
-        async for id_, _ in self._below(store.START):
+        async for id_ in self._account_ids():
             other = await self._directory.stored_account(id_)
             for role in other.every(Role) if other else ():
                 if _policy_names(or_deny_all(parse_trust, role.trust, role.name), account):
                     return f"rights to the role {role.name} of the account {id_}"
         return None
 
-    async def _below(self, start: str) -> AsyncIterator[tuple[str, Head]]:
-        after = None
-        while True:
-            page = await self._node.list(start, PAGE_MAX, after, False)
-            for path, head in page.items:
-                yield path.removeprefix(start), head
-            if (after := page.next_after) is None:
-                return
+    def _account_ids(self) -> AsyncIterator[str]:
+        return (path.removeprefix(store.START) async for path, _ in walk(self._node, store.START))
 
 
 def _bucket_names(bucket: buckets.Bucket, account: str) -> bool:

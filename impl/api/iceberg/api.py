@@ -8,11 +8,12 @@ from urllib.parse import unquote
 from impl.access.auth import Verifier
 from impl.access.authorizer import check_owner
 from impl.api.http import arguments
+from impl.api.http.arguments import matched
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
 from impl.api.iceberg.errors import error_response
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
-from impl.api.iceberg.operations.call import Call, Row, matched
+from impl.api.iceberg.operations.call import Call, Row
 from impl.api.native.guard import owners_expected
 from impl.api.native.input_policy import OWNER_EXPECTED
 from impl.errors import AmberioError, NoSuchRoute

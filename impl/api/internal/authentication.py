@@ -9,13 +9,14 @@ import hashlib
 import hmac
 from collections import deque
 from functools import cached_property
-from typing import Final, Protocol
+from typing import Final
 
 import msgspec
 
 from impl.api.http.exchange import Handler, Request, Response, error_response, read_body
 from impl.client import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
+from impl.environment import Clock, Random
 from impl.errors import DigestMismatch, Overloaded, Unauthorised
 from impl.model import PART_BYTES
 
@@ -23,18 +24,6 @@ ACCOUNT: Final = "/nodes"
 """Under this name, other nodes have a share of their own in the budgets."""
 GOOD_S: Final = 60.0
 SPENT_MAX: Final = 100_000
-
-
-class Clock(Protocol):
-    """The clock functions that this module needs."""
-
-    def monotonic_s(self) -> float: ...
-
-
-class Random(Protocol):
-    """The source of random tokens that this module needs."""
-
-    def token(self) -> str: ...
 
 
 class NodesOnly:

@@ -101,10 +101,7 @@ class MembershipApi:
         the work that a single node does for a slot.
         """
         assert isinstance(request.body, bytes)
-        try:
-            message = msgspec.json.decode(request.body, type=DrainRequest)
-        except msgspec.DecodeError as error:
-            raise InvalidArgument(f'the body is not {{"draining": true}} or false: {error}') from None
+        message = arguments.json_body(request.body, DrainRequest)
         if message.draining != self._drainable.draining:
             log.info("drain" if message.draining else "undrain")
         self._drainable.draining = message.draining

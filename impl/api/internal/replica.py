@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from impl.api.http import arguments
+from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
@@ -156,10 +157,7 @@ class InternalApi:
         """The heads under the given hash prefixes, by path."""
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
-        try:
-            message = msgspec.json.decode(request.body, type=HeadsRequest)
-        except msgspec.DecodeError as error:
-            raise InvalidArgument(f'the body must be {{"prefixes": ["00", ...]}}: {error}') from None
+        message = arguments.json_body(request.body, HeadsRequest)
         wrong = [prefix for prefix in message.prefixes if not HEX.fullmatch(prefix)]
         if wrong or len(message.prefixes) > PREFIXES_MAX:
             raise InvalidArgument(f"give up to {PREFIXES_MAX} prefixes, each 1 to 4 lower-case hex digits: {wrong[:3]}")
@@ -171,10 +169,7 @@ class InternalApi:
         """Adopt what another node has accepted in the slot, for the given paths, or for all if `paths` is empty."""
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
-        try:
-            message = msgspec.json.decode(request.body, type=RepairRequest)
-        except msgspec.DecodeError as error:
-            raise InvalidArgument(f'the body must be {{"source_node_id": "n2", "paths": [...]}}: {error}') from None
+        message = arguments.json_body(request.body, RepairRequest)
         if len(message.paths) > PATHS_MAX:
             raise InvalidArgument(
                 f"{len(message.paths)} paths are too many at once; give up to {PATHS_MAX}, or none for all"
@@ -192,7 +187,7 @@ class InternalApi:
     def _slot(self, request: Request) -> tuple[int, str]:
         """The slot number in the URL, and the rest of the path after it."""
         text, _, rest = request.path.removeprefix(f"{PREFIX}/slots/").partition("/")
-        if not (text.isascii() and text.isdigit() and len(text) <= 5 and int(text) < self._total_slots):
+        if not is_number(text, 0, self._total_slots - 1):
             raise InvalidArgument(f"the slot is {text[:80]!r}; use 0 to {self._total_slots - 1}")
         return int(text), rest
 

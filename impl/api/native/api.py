@@ -1,4 +1,4 @@
-"""The native API for clients, under /_/api/v1 (docs/reference/native-api.md). Decides answers, renders none."""
+"""The native API for clients, under /_/api/v1 (docs/reference/native-api.md)."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -26,14 +26,13 @@ from impl.errors import (
     WriteIdReused,
 )
 from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
-from impl.node.interface import BodySource, ObjectNode, Written
+from impl.node.interface import BodySource, Written
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of
-from impl.services.encryption.service import Encryption, default_of
-from impl.services.objects.quotas import Quotas
+from impl.services.encryption.service import default_of
 from impl.services.objects.versions import add_delete_marker, blob_id, delete_current, no_room, spelled
-from impl.services.objects.writers import Writers
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1"
@@ -119,17 +118,9 @@ class SlotResponse(msgspec.Struct, frozen=True):
 class NativeApi:
     """The native API of one node. `draining`: the node is about to stop."""
 
-    def __init__(
-        self,
-        node: ObjectNode,
-        encryption: Encryption,
-        writers: Writers,
-        quotas: Quotas,
-    ) -> None:
-        self._quotas = quotas
-        self.writers = writers
-        self.encryption = encryption
-        self._node = node
+    def __init__(self, buckets: Buckets) -> None:
+        self._buckets = buckets
+        self._node = buckets.node
         self.draining = False
 
     def routes(self) -> tuple[Route, ...]:
@@ -156,63 +147,16 @@ class NativeApi:
         """Create or replace an object. If `_is_versioned`, create a new version and keep the earlier ones."""
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
-        query = arguments.query_arguments(request.query) if request.query else {}
+        query = arguments.query_arguments(request.query)
         input_policy.check(request, query)
         if (md5 := input_policy.content_md5(request)) is not None:
             require_digest(request.body, "md5", md5, "Content-MD5")
-        if _is_versioned(request, query):
-            return await self._put_version(request, path, condition)
-        body = await self._admitted(request, path)
-        if isinstance(body, BodyStream) and body.size_bytes is not None and body.size_bytes <= INLINE_BODY_BYTES_MAX:
-            body = await body.read_all(INLINE_BODY_BYTES_MAX)
-        content_type = arguments.content_type(request.header(b"content-type"))
-        write_id = _write_id(request)
-        if default_of(request.bucket) is None:
-            written = await self.writers.into(request.bucket, request.origin()).put(
-                path, body, condition=condition, write_id=write_id, content_type=content_type
-            )
-        else:
-            source = WholeBody(body) if isinstance(body, bytes) else body
-            stored, sealed = await self.encryption.store_in(request.bucket, path, source, INLINE_BODY_BYTES_MAX)
-            written = await self.writers.into(request.bucket, request.origin()).write(
-                path, stored, condition=condition, write_id=write_id, content_type=content_type, attributes=sealed
-            )
+        is_versioned = _is_versioned(request, query)
+        written = await self._write(request, path, condition, is_versioned)
         if written.outcome == "refused" or written.is_id_taken:
             return _refused(request, path, condition, written)
-        replayed = written.outcome == "replayed"
-        etag = _quoted(written.etag)
-        response = PutResponse(
-            path, written.slot, written.generation, etag, written.size_bytes, written.committed_replicas, replayed
-        )
-        return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
-
-    async def _admitted(self, request: Request, path: str) -> bytes | BodySource:
-        """The body to store. The guard has checked the quota for one whose length is known."""
-        body = request.body
-        if isinstance(body, bytes) or body.size_bytes is not None:
-            return body
-        return await self._quotas.admit(request.bucket, path, body)
-
-    async def _put_version(self, request: Request, path: str, condition: Condition) -> Response:
-        """Write a new version. Its body always goes into parts, as the head holds it next to other versions."""
-        admitted = await self._admitted(request, path)
-        body = WholeBody(admitted) if isinstance(admitted, bytes) else admitted
-        content_type = arguments.content_type(request.header(b"content-type"))
-        stored, sealed = await self.encryption.store_in(request.bucket, path, body, 0)
-        if (fault := no_room(await self._node.head(path), len(stored.parts), _write_id(request))) is not None:
-            raise InvalidArgument(fault)
-        written = await self.writers.into(request.bucket, request.origin()).write(
-            path,
-            stored,
-            condition=condition,
-            write_id=_write_id(request),
-            content_type=content_type,
-            attributes=sealed,
-            versioned=True,
-        )
-        if written.outcome == "refused" or written.is_id_taken:
-            return _refused(request, path, condition, written)
-        now = await self._node.head(path)
+        request.written = written
+        now = await self._node.head(path) if is_versioned else None
         made = now.at(written.version) if now is not None else None
         replayed, etag = written.outcome == "replayed", _quoted(written.etag)
         response = PutResponse(
@@ -223,10 +167,37 @@ class NativeApi:
             written.size_bytes,
             written.committed_replicas,
             replayed,
-            spelled(written.version),
+            spelled(written.version) if is_versioned else None,
             None if made is None else blob_id(path, made),
         )
         return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
+
+    async def _write(self, request: Request, path: str, condition: Condition, is_versioned: bool) -> Written:
+        """The body of a version always goes into parts, as the head holds it next to other versions."""
+        content_type, write_id = arguments.content_type(request.header(b"content-type")), _write_id(request)
+        body: bytes | BodySource = request.body
+        if isinstance(body, BodyStream):
+            if body.size_bytes is None:  # otherwise the guard has checked the quota
+                body = await self._buckets.quotas.admit(request.bucket, path, body)
+            elif body.size_bytes <= INLINE_BODY_BYTES_MAX:
+                body = await body.read_all(INLINE_BODY_BYTES_MAX)
+        writer = self._buckets.writers.into(request.bucket, request.origin())
+        if not is_versioned and default_of(request.bucket) is None:
+            return await writer.put(path, body, condition=condition, write_id=write_id, content_type=content_type)
+        source = WholeBody(body) if isinstance(body, bytes) else body
+        inline_bytes_max = 0 if is_versioned else INLINE_BODY_BYTES_MAX
+        stored, sealed = await self._buckets.encryption.store_in(request.bucket, path, source, inline_bytes_max)
+        if is_versioned and (reason := no_room(await self._node.head(path), len(stored.parts), write_id)):
+            raise InvalidArgument(reason)
+        return await writer.write(
+            path,
+            stored,
+            condition=condition,
+            write_id=write_id,
+            content_type=content_type,
+            attributes=sealed,
+            versioned=is_versioned,
+        )
 
     async def delete(self, request: Request) -> Response:
         """Replace an object with a tombstone. Deleting it again is no error; deleting one that was never written is.
@@ -236,10 +207,10 @@ class NativeApi:
         """
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
-        query = arguments.query_arguments(request.query) if request.query else {}
+        query = arguments.query_arguments(request.query)
         input_policy.check(request, query)
         version = arguments.version_id(query.get("version"))
-        write_id, node = _write_id(request), self.writers.into(request.bucket, request.origin())
+        write_id, node = _write_id(request), self._buckets.writers.into(request.bucket, request.origin())
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
                 raise InvalidArgument("a version is removed, or a marker left over all: give version or versioned")
@@ -256,6 +227,7 @@ class NativeApi:
             return _refused(request, path, condition, written)
         if written.generation == 0 or await self._found_inherited(request, path, written):
             raise NeverWritten(f"{path!r} was never written")
+        request.written = written
         has_version = (bool(query) or written.marker) and written.outcome != "unchanged"
         response = DeleteResponse(
             path,
@@ -279,7 +251,7 @@ class NativeApi:
     async def get(self, request: Request) -> Response:
         """Read an object or a range of it. Also serves HEAD."""
         path = arguments.object_path(request.path[len(BLOBS) :])
-        query = arguments.query_arguments(request.query) if request.query else {}
+        query = arguments.query_arguments(request.query)
         head = await self._node.head(path)
         if head is not None and request.bucket is not None and request.bucket.inherited(head):
             head = None
@@ -331,7 +303,7 @@ class NativeApi:
         if head.body is not None and envelope_of(head.attributes) is None:
             body = head.body if span is None else head.body[start:end]
             return Response(status, about, body, end - start)
-        content = await self.encryption.content(path, head)
+        content = await self._buckets.encryption.content(path, head)
         return Response(status, about, await content.for_response(start, end), end - start)
 
     async def list(self, request: Request) -> Response:

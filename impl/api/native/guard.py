@@ -11,8 +11,6 @@ from functools import partial
 from typing import Final
 from urllib.parse import unquote_plus
 
-import msgspec
-
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
 from impl.access.authorizer import Authorizer, check_owner, require
 from impl.access.policy_conditions import RequestProperties
@@ -25,13 +23,9 @@ from impl.api.native.input_policy import OWNER_EXPECTED
 from impl.api.native.rights import BLOBS
 from impl.config.apis import NativeSettings
 from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
-from impl.environment import Clock
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
-from impl.model import NULL_VERSION
-from impl.node.interface import Node
 from impl.s3_errors import AccessDenied, InvalidRequest
-from impl.services.buckets.guard import BucketGuard
-from impl.services.objects.quotas import Quotas
+from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
 
@@ -41,39 +35,15 @@ ADMIN: Final = "admin_"
 _WRITES: Final = frozenset({"put", "delete"})
 
 
-class _Made(msgspec.Struct, frozen=True):
-    """What a write created, as read from its answer."""
-
-    path: str
-    generation: int
-    etag: str | None = None
-    named_version: str | None = msgspec.field(default=None, name="version")
-    delete_marker: bool = False
-
-    @property
-    def version(self) -> int:
-        return arguments.version_id(self.named_version) or NULL_VERSION
-
-
 class Guard:
-    """Authorises requests before their operations start, with the keys of `verifier` and the buckets of `node`."""
+    """Authorises requests before their operations start, with the keys of `verifier`."""
 
     def __init__(
-        self,
-        node: Node,
-        verifier: Verifier,
-        clock: Clock,
-        native: NativeSettings,
-        monitoring: MonitoringSettings,
-        buckets: BucketGuard,
-        *,
-        quotas: Quotas,
+        self, buckets: Buckets, verifier: Verifier, native: NativeSettings, monitoring: MonitoringSettings
     ) -> None:
-        self._quotas = quotas
         self._buckets = buckets
-        self._node = node
+        self._clock = buckets.clock
         self.verifier = verifier
-        self._clock = clock
         self._native = native
         self._monitoring = monitoring
 
@@ -103,7 +73,7 @@ class Guard:
             request.signed_by(verified.identity)
             if name not in _WRITES and isinstance(request.body, BodyStream):
                 head = request.method, request.path, request.query, request.headers
-                check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._node)
+                check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._buckets.node)
             if verified.identity.root:
                 check_body(request, verified.payload)
                 return await handle(request)
@@ -145,7 +115,7 @@ class Guard:
         async def for_expected_owner(request: Request) -> Response:
             for expected in owners_expected(request):
                 if request.bucket is None and (right := needs(request)) is not None:
-                    request.bucket = await self._bucket(right.bucket)
+                    request.bucket = await self._buckets.find(right.bucket)
                 check_owner(OWNER_EXPECTED.decode(), expected, "" if request.bucket is None else request.bucket.owner)
             return await handle(request)
 
@@ -161,7 +131,7 @@ class Guard:
         async def write_in_bucket(request: Request) -> Response:
             if request.bucket is None:
                 name, _, key = arguments.object_path(request.path.removeprefix(BLOBS)).partition("/")
-                request.bucket = await self._bucket(name) if key else None
+                request.bucket = await self._buckets.find(name) if key else None
                 if key and request.bucket is None and len(name) <= registers.NAME_CHARS_MAX:
                     return await self._write_outside(handle, request, name)
             return await (handle(request) if request.bucket is None else self._write(handle, request, request.bucket))
@@ -171,11 +141,11 @@ class Guard:
     async def _write_outside(self, handle: Handler, request: Request, name: str) -> Response:
         """Write below a name that is no bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
         if isinstance(request.body, BodyStream):
-            request.body.before_end(partial(self._buckets.require_unowned, name))
+            request.body.before_end(partial(self._buckets.guard.require_unowned, name))
         response = await handle(request)
         if response.status in (200, 201):
             try:
-                await self._buckets.require_unowned(name)
+                await self._buckets.guard.require_unowned(name)
             except AmberioError as error:
                 raise OutcomeUnknown(f"written, but not confirmed to be outside any bucket: {error}") from error
         return response
@@ -186,15 +156,15 @@ class Guard:
             request.body.before_end(lambda: self._check_again(request, bucket))
         await self._reserve(request, bucket)
         response = await handle(request)
-        if response.status in (200, 201):
-            assert isinstance(response.body, bytes)
-            made = msgspec.json.decode(response.body, type=_Made)
-            if request.method == "PUT" or made.delete_marker:  # these keep the bucket from being deleted
-                await self._buckets.settle(bucket, made.path, made, request.request_id)
+        written = request.written
+        if written is not None and (request.method == "PUT" or (written.marker and written.outcome != "unchanged")):
+            # an object or a delete marker keeps the bucket from being deleted
+            path = arguments.object_path(request.path.removeprefix(BLOBS))
+            await self._buckets.guard.settle(bucket, path, written, request.request_id)
         return response
 
     async def _check_again(self, request: Request, bucket: Bucket) -> None:
-        await self._buckets.require_same(bucket)
+        await self._buckets.guard.require_same(bucket)
         await self._reserve(request, bucket)
 
     async def _reserve(self, request: Request, bucket: Bucket) -> None:
@@ -202,19 +172,13 @@ class Guard:
         if bucket.documents.quota is not None and request.method == "PUT":
             body = request.body
             size_bytes = len(body) if isinstance(body, bytes) else body.size_bytes or body.received_bytes
-            await self._quotas.reserve(bucket, arguments.object_path(request.path.removeprefix(BLOBS)), size_bytes)
-
-    async def _bucket(self, name: str) -> Bucket | None:
-        """The current bucket of this name, or None."""
-        head = await self._node.head(registers.path_of(name)) if len(name) <= registers.NAME_CHARS_MAX else None
-        if head is None or head.deleted:
-            return None
-        bucket = registers.of_head(name, head)
-        return msgspec.structs.replace(bucket, owner=self.verifier.keys.keys.account_of(bucket.owner))
+            await self._buckets.quotas.reserve(
+                bucket, arguments.object_path(request.path.removeprefix(BLOBS)), size_bytes
+            )
 
     async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer[Bucket] | None:
         """The authorizer for this requester and bucket, or None if there is no such bucket."""
-        bucket = await self._bucket(right.bucket)
+        bucket = await self._buckets.find(right.bucket)
         if bucket is None:
             return None
         return Authorizer(verified.identity, bucket, self._properties(request, verified, right), may_all=False)

@@ -11,14 +11,11 @@ import msgspec
 import structlog
 
 from impl.access.arns import account_id
-from impl.access.auth import Verifier
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
-from impl.environment import Clock
 from impl.errors import InvalidArgument
-from impl.node.interface import ObjectNode
-from impl.services.buckets.registers import change_bucket, read_bucket
+from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
 
@@ -48,15 +45,13 @@ class NewOwner(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class OwnershipApi:
     """The ownership operations of one node."""
 
-    def __init__(self, node: ObjectNode, verifier: Verifier, clock: Clock) -> None:
-        self._node = node
-        self._keys = verifier.keys
-        self._directory = verifier.directory
-        self._clock = clock
+    def __init__(self, buckets: Buckets) -> None:
+        self._buckets = buckets
+        self._directory = buckets.directory
 
     def routes(self) -> tuple[Route, ...]:
         """The routes of these operations."""
-        owner = {"GET": Operation("bucket_owner", self.look), "PUT": Operation("bucket_give", self.give)}
+        owner = {"GET": Operation("bucket_owner", self.get), "PUT": Operation("bucket_give", self.give)}
         return (
             Route(PREFIX, {"GET": Operation("bucket_owners", self.list)}),
             Route(PREFIX + "/[^/]+/owner", owner),
@@ -66,39 +61,37 @@ class OwnershipApi:
         """A page of all buckets, by name."""
         query = arguments.query_arguments(request.query)
         after = arguments.decode_cursor(query.get("cursor"))
-        listing = await self._node.list(registers.START, arguments.list_limit(query.get("limit")), after, False)
+        listing = await self._buckets.node.list(registers.START, arguments.list_limit(query.get("limit")), after, False)
         found = [registers.of_head(path.removeprefix(registers.START), head) for path, head in listing.items]
         cursor = None if listing.next_after is None else arguments.encode_cursor(listing.next_after)
         return json_response(200, BucketsResponse([await self._owned(bucket) for bucket in found], cursor))
 
-    async def look(self, request: Request) -> Response:
+    async def get(self, request: Request) -> Response:
         """The owner of one bucket."""
-        return json_response(200, await self._owned(await read_bucket(self._node, _name(request))))
+        return json_response(200, await self._owned(await self._buckets.get(_name(request))))
 
     async def give(self, request: Request) -> Response:
         """Transfer a bucket and everything in it to another account. Its policy stays as it is."""
-        try:
-            message = msgspec.json.decode(await read_body(request, _BODY_BYTES_MAX), type=NewOwner)
-        except msgspec.DecodeError as error:
-            raise InvalidArgument(f'the body is not {{"owner": "the account\'s name"}}: {error}') from None
+        message = arguments.json_body(await read_body(request, _BODY_BYTES_MAX), NewOwner)
         if not await self._has_keys(message.owner):
             raise InvalidArgument(
                 f"no key belongs to the account {message.owner[:128]!r}; name a tenant, or one in s3.credentials_file"
             )
         give = partial(msgspec.structs.replace, owner=message.owner)
-        bucket = await change_bucket(self._node, _name(request), give, f"{self._clock.now_ms():x}-{request.request_id}")
+        bucket = await self._buckets.get(_name(request))
+        await self._buckets.change(bucket, give, self._buckets.random.token())
         log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=message.owner)
         request.details = f"owner={message.owner}"
         return json_response(200, await self._owned(give(bucket)))
 
     async def _owned(self, bucket: Bucket) -> OwnedBucket:
-        account = self._keys.keys.account_of(bucket.owner)
+        account = self._buckets.account_of(bucket.owner)
         return OwnedBucket(bucket.name, account, await self._has_keys(account))
 
     async def _has_keys(self, name: str) -> bool:
-        if self._keys.keys.has_account(name):
+        if self._directory.ring.keys.has_account(name):
             return True
-        tenant = None if self._directory is None else await self._directory.account(account_id(name))
+        tenant = await self._directory.account(account_id(name))
         return tenant is not None and tenant.name == name
 
 

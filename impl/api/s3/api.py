@@ -24,29 +24,17 @@ from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import S3Operation, operation_of
-from impl.api.s3.remote import S3Remote
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_responses import answer, error_xml
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
 from impl.config.apis import S3Settings
-from impl.environment import Clock
 from impl.errors import AmberioError
-from impl.node.interface import ObjectNode
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.s3_errors import AccessDenied, S3Error
-from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
-from impl.services.encryption.service import Encryption
 from impl.services.jobs.access_logs import AccessLogs
-from impl.services.jobs.delivery import DeliveryClient
-from impl.services.jobs.dispatcher import Dispatcher
-from impl.services.jobs.lifecycle import Lifecycle
-from impl.services.jobs.replicator import Replicator
-from impl.services.jobs.running import Jobs
-from impl.services.objects.quotas import Quotas
 from impl.services.objects.uploads import UploadMeter
-from impl.services.objects.writers import Writers
 from impl.services.rules.replication import STAMP_HEADER
 from impl.workers.pool import Workers
 
@@ -68,36 +56,25 @@ class S3Api:
 
     def __init__(
         self,
-        node: ObjectNode,
+        buckets: Buckets,
         settings: S3Settings,
         verifier: Verifier,
-        clock: Clock,
         *,
         iam: Handler,
-        encryption: Encryption,
-        writers: Writers,
-        quotas: Quotas,
+        logs: AccessLogs,
         workers: Workers,
     ) -> None:
-        self._node = node
-        self._iam = iam
+        self._buckets = buckets
+        self._node = buckets.node
+        self._clock = buckets.clock
         self._settings = settings
-        self._clock = clock
         self._verifier = verifier
-        self._buckets = Buckets(
-            node,
-            clock,
-            settings.region,
-            self._verifier.keys,
-            writers,
-            quotas=quotas,
-            directory=self._verifier.directory,
-        )
+        self._iam = iam
+        self._logs = logs
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self.upload_meter = UploadMeter()
-        self._backend = Backend(self._buckets, encryption, workers, clock, settings, self.upload_meter)
-        self._logs = AccessLogs(self._buckets, self._backend.encryption, clock)
+        self._backend = Backend(buckets, workers, settings, self.upload_meter)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -139,33 +116,6 @@ class S3Api:
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
         headers = (*ids, *seq, *response.headers, *await self._cross_origin.headers(request))
         return Response(response.status, headers, response.body, response.length)
-
-    @property
-    def bucket_guard(self) -> BucketGuard:
-        """Ensures that writes through other APIs, too, land in the bucket that they were authorised for."""
-        return self._buckets.guard
-
-    @property
-    def buckets(self) -> Buckets:
-        """The buckets, for the admin API."""
-        return self._buckets
-
-    def jobs(self, delivery_client: DeliveryClient) -> Jobs:
-        """The background jobs that carry out the rules of buckets; not started yet."""
-        replicator = Replicator(
-            self._node, self._buckets.writers.outboxes, self._backend.encryption, partial(S3Remote, delivery_client)
-        )
-        dispatcher = Dispatcher(self._buckets, replicator, delivery_client, self._clock, self._settings.region)
-        every_s = self._settings.rules.lifecycle_every_s
-        return Jobs(Lifecycle(self._buckets), dispatcher, self._logs, self._clock, every_s)
-
-    async def adopt_bucket(self, name: str) -> bool:
-        """Create a bucket for imported objects if it does not exist. False if the name is not a valid bucket name."""
-        return await self._buckets.adopt(name)
-
-    async def end_uploads(self) -> None:
-        """Delete what is left of uploads that are over, as far as it falls to this node. Raises AmberioError."""
-        await self._buckets.uploads.end_leftovers()
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
         """The answer to a request that the connection layer refused, in the error format of the API it was sent to."""

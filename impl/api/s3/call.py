@@ -15,6 +15,7 @@ from impl.access.arns import canonical_user_id
 from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
 from impl.access.policy_conditions import RequestProperties
+from impl.api.http.arguments import is_number
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.s3.input_policy import Inputs
@@ -26,7 +27,6 @@ from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.requests import Owner
 from impl.config.apis import S3Settings
-from impl.environment import Clock
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.model import Head
 from impl.node.interface import ObjectNode, ObjectWriter
@@ -36,7 +36,6 @@ from impl.request_scope import parsed
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
-from impl.services.encryption.service import Encryption
 from impl.services.objects.uploads import UploadMeter
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
@@ -63,9 +62,7 @@ class Backend(msgspec.Struct, frozen=True):
     """The services behind the S3 API of one node."""
 
     buckets: Buckets
-    encryption: Encryption
     workers: Workers
-    clock: Clock
     settings: S3Settings
     upload_meter: UploadMeter
 
@@ -262,7 +259,7 @@ def _decoded(encoded: str) -> str:
 def number_argument(call: Call, name: str, low: int, high: int) -> int:
     """An integer from the query. Raises InvalidArgument unless it is between `low` and `high`."""
     text = call.arguments[name]
-    if not (text.isascii() and text.isdigit() and len(text) <= 9 and low <= int(text) <= high):
+    if not is_number(text, low, high):
         raise InvalidArgument(
             f"{name} must be an integer between {low} and {high}, inclusive",
             ArgumentName=name,

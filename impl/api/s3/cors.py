@@ -11,7 +11,7 @@ from typing import Final
 from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.http.headers import HEADER_NAME
 from impl.errors import AmberioError
-from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, NoSuchBucket
+from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
 from impl.services.buckets.service import Buckets
 from impl.services.rules.bucket import CorsRule
 
@@ -133,10 +133,8 @@ class CrossOrigin:
         """The answer to OPTIONS. Raises BadRequest, CorsForbidden."""
         if (name := self._bucket_of(request)) is None:
             raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
-        try:
-            bucket = await self._buckets.require(name)
-        except NoSuchBucket:
-            raise CorsForbidden("CORSResponse: Bucket not found", Method=request.method) from None
+        if (bucket := await self._buckets.find(name)) is None:
+            raise CorsForbidden("CORSResponse: Bucket not found", Method=request.method)
         names = (b"origin", b"access-control-request-method", b"access-control-request-headers")
         return Response(200, _titled(preflight(bucket.documents.cors, *map(request.header, names))))
 

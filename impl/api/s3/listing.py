@@ -15,6 +15,7 @@ from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
 
+from impl.api.http.arguments import is_number
 from impl.api.s3.wire.names import KEY_BYTES_MAX
 from impl.s3_errors import InvalidArgument
 
@@ -280,7 +281,7 @@ def max_entries(name: str, text: str | None) -> int:
     """The page size, 0 to 1000. Higher values count as 1000, which is also the default. Raises InvalidArgument."""
     if not text:
         return ENTRIES_MAX
-    if not (text.isascii() and text.isdigit() and len(text) <= 10 and int(text) < 2**31):
+    if not is_number(text, 0, 2**31 - 1):
         raise InvalidArgument(
             f"Provided {name} not an integer or within integer range", ArgumentName=name, ArgumentValue=text[:200]
         )

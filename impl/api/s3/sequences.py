@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import Call
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
@@ -14,7 +15,6 @@ from impl.services.rules.bucket import creation_id_of, path_of
 SEQ: Final = "x-amberio-seq"
 AT: Final = "x-amberio-at-seq"
 AT_LEAST: Final = "x-amberio-min-seq"
-_DIGITS_MAX: Final = 18
 _READS_OF_THE_PAST: Final = {
     "GetObject": "s3:GetObjectVersion",
     "HeadObject": "s3:GetObjectVersion",
@@ -61,6 +61,6 @@ def headers_of(view: Viewpoint) -> HeaderPairs:
 
 
 def _number(name: str, text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
+    if not is_number(text):
         raise InvalidArgument(f"{name} is {text[:40]!r}; use a sequence number, as in the header {SEQ} of an answer")
     return int(text)

@@ -6,6 +6,7 @@ versioning was not enabled. So a retry finds the id that the first attempt creat
 
 from typing import Final
 
+from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import http_time
 from impl.model import NULL_VERSION, Head
@@ -14,7 +15,6 @@ from impl.s3_errors import InvalidArgument, InvalidRequest, MethodNotAllowed, No
 from impl.services.objects.versions import NULL, no_room, spelled
 from impl.services.rules.bucket import Bucket
 
-_DIGITS_MAX: Final = 18
 ID: Final = "x-amz-version-id"
 SOURCE_ID: Final = "x-amz-copy-source-version-id"
 MARKER: Final = "x-amz-delete-marker"
@@ -25,7 +25,7 @@ def read(text: str) -> int:
     """The version that a client names. Raises InvalidArgument if it cannot be one of ours."""
     if text == NULL:
         return NULL_VERSION
-    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX) or text.startswith("0"):
+    if not is_number(text) or text.startswith("0"):
         raise InvalidArgument(
             "Invalid version id specified", ArgumentName="versionId", ArgumentValue=text[:200] or "(empty)"
         )

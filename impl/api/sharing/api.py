@@ -15,9 +15,9 @@ from impl.access.credentials import Identity
 from impl.access.policy_conditions import RequestProperties
 from impl.access.principal import Principal
 from impl.api.http import arguments
+from impl.api.http.arguments import matched
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
-from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
 from impl.api.sharing.queries import CAPABILITIES, Job, Query, Question, SharedFiles
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
@@ -26,6 +26,7 @@ from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.tables import Json, refusing
 from impl.services.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 
+PAGE_MAX: Final = 1000
 URL_LIFETIME_MS: Final = 3_600_000
 BODY_BYTES_MAX: Final = 64 * 1024
 TICKET: Final = "X-Amz-Signature"
@@ -112,7 +113,7 @@ class SharingApi:
         recipient, token = await self._admit(request, text.partition(".")[0], digest_of(text))
         if name in _QUESTIONS:
             await reserve_decoded(body := await read_body(request, BODY_BYTES_MAX))
-            call.given.update(decode_body(body, Json))
+            call.given.update(arguments.json_body(body, Json, CatalogError))
             return await self._ask(call, name, recipient, token)
         if name == "list_shares":
             shares = [await self._registry.granted(recipient, each) for each in recipient.shares]
@@ -150,7 +151,7 @@ class SharingApi:
         async def url_of(file: str) -> str:
             files.require("s3:GetObject", file)
             ticket = await self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms))
-            start = origin_of(call.request) + call.request.path.rpartition("/")[0]
+            start = call.request.base_url + call.request.path.rpartition("/")[0]
             return f"{start}/files/{digest_of(file)[:32]}.parquet?{TICKET}={quote(ticket, safe='')}"
 
         async def token_of(version: int, offset: int) -> str:
@@ -229,7 +230,7 @@ def _contents(call: _Call, name: str, share: Share) -> Response:
 def _page(call: _Call, items: dict[str, dict[str, str]]) -> Response:
     """A page's token is the key of its first item."""
     size = call.given.get("maxResults", str(PAGE_MAX))
-    if not size.isdecimal() or len(size) > 10:
+    if not arguments.is_number(size):
         raise CatalogError(f"maxResults is {size[:20]!r}; use a number")
     keys, count = sorted(key for key in items if key >= call.given.get("pageToken", "")), min(int(size), PAGE_MAX)
     more = {"nextPageToken": keys[count]} if len(keys) > count else {}

@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from impl.api.http.body import BodyStream
 from impl.api.native.rights import BLOBS
 from impl.api.tests.faces import ROOT, Faces
-from impl.services.buckets.registers import change_bucket
+from impl.services.buckets.service import write_bucket
+from impl.services.rules.bucket import of_head, path_of
 
 BUCKET = "/the-bucket"
 KEY = f"{BUCKET}/k"
@@ -68,7 +69,8 @@ def test_after_an_acknowledged_delete_nothing_is_read(before: str, by: str, vers
         if before != "an S3 object":  # the bucket did not exist yet, so this creates a version where none would be kept
             assert await faces.request(ROOT, "PUT", NATIVE, "versioned=true", b"old") == 201
         assert await faces.request(ROOT, "PUT", BUCKET) == 200
-        await change_bucket(faces.node, BUCKET[1:], lambda bucket: replace(bucket, owner="alice"), "given")
+        bucket = of_head(BUCKET[1:], faces.node.heads[path_of(BUCKET[1:])])
+        await write_bucket(faces.node, replace(bucket, owner="alice"), "given")
         if versioning:
             await version(faces, versioning)
         if before != "a native version":

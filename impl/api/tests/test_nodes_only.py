@@ -8,12 +8,13 @@ import pytest
 from impl.api.http.exchange import Request, Response
 from impl.api.internal.authentication import GOOD_S, NodesOnly
 from impl.cluster.secret import CHALLENGE, Secret
+from impl.environment import RealClock, RealRandom
 
 SECRET = Secret("0123456789abcdef")
 TARGET = "/internal/v1/drain"
 
 
-class Clock:
+class Clock(RealClock):
     def __init__(self) -> None:
         self.now_s = 5.0
 
@@ -21,7 +22,7 @@ class Clock:
         return self.now_s
 
 
-class Random:
+class Random(RealRandom):
     """A different token each time, across all instances."""
 
     numbers = count()

@@ -1,15 +1,17 @@
 """Buckets: each is a register at a system path, so creating and deleting one is as safe as any other write."""
 
+import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
 
-from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
-from impl.environment import Clock
-from impl.errors import Overloaded
-from impl.node.interface import ObjectNode
+from impl.environment import Clock, Random
+from impl.errors import NeverWritten, Overloaded
+from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
+from impl.node.interface import ObjectNode, Written
+from impl.protocol.change import Condition
 from impl.s3_errors import (
     InvalidBucketName,
     InvalidBucketState,
@@ -17,10 +19,12 @@ from impl.s3_errors import (
     OperationAborted,
 )
 from impl.services.buckets.guard import BucketGuard
-from impl.services.buckets.registers import write_bucket
+from impl.services.encryption.envelope import Method
+from impl.services.encryption.service import Encryption
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.uploads import UploadRegisters
 from impl.services.objects.writers import Writers
+from impl.services.outbox.entries import Origin
 from impl.services.registers import PathQueues
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import START, Bucket, check_bucket_name
@@ -37,30 +41,42 @@ class Buckets:
         self,
         node: ObjectNode,
         clock: Clock,
+        random: Random,
         region: str,
-        keys: KeyRing,
-        writers: Writers,
         *,
+        directory: Directory,
+        encryption: Encryption,
+        writers: Writers,
         quotas: Quotas,
-        directory: Directory | None,
     ) -> None:
-        self.directory = directory
-        self.writers = writers
-        self.guard = BucketGuard(node)
-        self.uploads = UploadRegisters(node)
-        self.quotas = quotas
-        self.changes = PathQueues()
         self.node = node
         self.clock = clock
+        self.random = random
         self.region = region
-        self._keys = keys
+        self.directory = directory
+        self.encryption = encryption
+        self.writers = writers
+        self.quotas = quotas
+        self.guard = BucketGuard(node)
+        self.uploads = UploadRegisters(node)
+        self.changes = PathQueues()
+
+    async def find(self, name: str) -> Bucket | None:
+        """The current bucket of this name, or None."""
+        head = await self.node.head(registers.path_of(name)) if len(name) <= registers.NAME_CHARS_MAX else None
+        return None if head is None or head.deleted else self._of_account(registers.of_head(name, head))
 
     async def require(self, name: str) -> Bucket:
         """The current bucket of this name. Raises NoSuchBucket."""
-        head = await self.node.head(registers.path_of(name))
-        if head is None or head.deleted:
+        if (bucket := await self.find(name)) is None:
             raise NoSuchBucket(BucketName=name)
-        return self._of_account(registers.of_head(name, head))
+        return bucket
+
+    async def get(self, name: str) -> Bucket:
+        """The same for the native and admin APIs, whose error is NeverWritten."""
+        if (bucket := await self.find(name)) is None:
+            raise NeverWritten(f"there is no bucket {name[:100]!r}")
+        return bucket
 
     async def change(
         self, bucket: Bucket, edit: Callable[[Bucket], Bucket], etag: str, write_id: str | None = None
@@ -84,6 +100,41 @@ class Buckets:
         """Delete an empty bucket, and then its uploads. See `BucketGuard.delete`."""
         await self.guard.delete(bucket.name, token, bucket.creation_id)
         await self.uploads.end_all(bucket)
+
+    async def create_object(
+        self,
+        bucket: Bucket,
+        by: Origin,
+        path: str,
+        body: bytes,
+        content_type: str,
+        *,
+        etag: str = "",
+        source: Method | None = None,
+    ) -> None:
+        """Write an object of the server's own by the rules of its bucket, unless there is one. This checks no right.
+
+        `source` is as for `Encryption.store_in`, which also chooses the default `etag`.
+        """
+
+        async def create() -> None:
+            inline_bytes_max = 0 if bucket.is_versioned else INLINE_BODY_BYTES_MAX
+            await self.quotas.reserve(bucket, path, len(body))
+            stored, sealed = await self.encryption.store_in(bucket, path, WholeBody(body), inline_bytes_max, source)
+            await self.guard.require_same(bucket)
+            written = await self.writers.into(bucket, by).write(
+                path,
+                msgspec.structs.replace(stored, etag=etag or stored.etag),
+                condition=Condition("absent"),
+                write_id=None,
+                content_type=content_type,
+                attributes=sealed,
+                versioned=bucket.is_versioned,
+            )
+            if written.outcome != "refused":
+                await self.guard.settle(bucket, path, written, self.random.token())
+
+        await asyncio.create_task(create())  # a quota has one reservation for each task
 
     async def adopt(self, name: str) -> bool:
         """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
@@ -111,15 +162,30 @@ class Buckets:
 
     def account_of(self, owner: str) -> str:
         """The current account for an owner that a register names."""
-        return self._keys.keys.account_of(owner)
+        return self.directory.ring.keys.account_of(owner)
 
     def is_root(self, owner: str) -> bool:
         """Does a bucket with this owner belong to root keys alone?"""
-        return not owner or self._keys.keys.is_operator(owner)
+        return not owner or self.directory.ring.keys.is_operator(owner)
 
     def _of_account(self, bucket: Bucket) -> Bucket:
         account = self.account_of(bucket.owner)
         return bucket if account == bucket.owner else msgspec.structs.replace(bucket, owner=account)
+
+
+async def write_bucket(
+    node: ObjectNode, bucket: Bucket, etag: str, write_id: str | None = None, condition: Condition | None = None
+) -> Written:
+    """Write a bucket with a unique `etag`; by default, only if its register is still at `bucket.etag` ("": absent)."""
+    body = registers.body(bucket)
+    return await node.write(
+        registers.path_of(bucket.name),
+        Stored(body, (), len(body), etag),
+        condition=condition or (Condition("etag_is", bucket.etag) if bucket.etag else Condition("absent")),
+        write_id=write_id,
+        content_type="",
+        attributes=registers.attributes(bucket),
+    )
 
 
 def _check_versioning(bucket: Bucket) -> None:

@@ -110,7 +110,7 @@ async def publish(
     """
     files, entry = await resource.files(action), resource.entry
     number = int(found[1]) + 1 if (found := _VERSION.search(entry.metadata_location)) else 0
-    location = f"{entry.location}/metadata/{number:05}-{uuid.UUID(files.objects.random.token())}.metadata.json"
+    location = f"{entry.location}/metadata/{number:05}-{uuid.UUID(files.buckets.random.token())}.metadata.json"
     await files.write(location, metadata.content, source)
     transaction.undo.append(partial(files.delete, location))
     transaction.put(resource.path, replace(entry, metadata_location=location))

@@ -3,25 +3,20 @@
 Clients write the metadata, manifests and logs in which locations are found, so every location is checked when used.
 """
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
 from impl.access.credentials import Identity
-from impl.environment import Random
-from impl.model import INLINE_BODY_BYTES_MAX, PATH_BYTES_MAX, Head, WholeBody
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.model import PATH_BYTES_MAX, Head
+from impl.protocol.change import NO_CONDITION
 from impl.request_scope import LISTING_BYTES, reserve
-from impl.services.buckets.guard import BucketGuard
+from impl.services.buckets.service import Buckets
 from impl.services.catalog.entries import is_within
 from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile
 from impl.services.encryption.envelope import Method
-from impl.services.encryption.service import Encryption
 from impl.services.encryption.streams import Content
-from impl.services.objects.quotas import Quotas
 from impl.services.objects.versions import delete_current
-from impl.services.objects.writers import Writers
 from impl.services.outbox.entries import Origin
 from impl.services.registers import walk
 from impl.services.rules.bucket import Bucket
@@ -33,24 +28,13 @@ LISTED_BYTES: Final = 128
 
 
 @dataclass(frozen=True)
-class Objects:
-    """What it takes to read and write objects by the rules of their bucket."""
-
-    writers: Writers
-    encryption: Encryption
-    buckets: BucketGuard
-    quotas: Quotas
-    random: Random
-
-
-@dataclass(frozen=True)
 class Files:
     """The objects below `directory`, an s3:// URL, as `identity` may use them. `may` takes an action and a key.
 
     All methods raise Forbidden for any other object.
     """
 
-    objects: Objects
+    buckets: Buckets
     bucket: Bucket
     directory: str
     identity: Identity
@@ -76,11 +60,11 @@ class Files:
     async def open(self, location: str) -> tuple[Head, Content]:
         """An object's head and plaintext. Raises NoSuchFile."""
         path = self.require("s3:GetObject", location)
-        head = await self.objects.writers.node.head(path)
+        head = await self.buckets.node.head(path)
         if head is None or head.deleted:
             raise NoSuchFile(f"Location does not exist: {location}")
-        await self.objects.buckets.require_same(self.bucket)
-        return head, await self.objects.encryption.content(path, head)
+        await self.buckets.guard.require_same(self.bucket)
+        return head, await self.buckets.encryption.content(path, head)
 
     async def read(self, location: str) -> bytes:
         """A metadata file, as a document of the request. Raises NoSuchFile, and CatalogError if it is too large."""
@@ -91,34 +75,19 @@ class Files:
 
     async def write(self, location: str, body: bytes, source: Method | None) -> None:
         """Write an object, unless there is one already. `source` is as for `Encryption.store_in`."""
-        await asyncio.create_task(self._write(location, body, source))  # a quota has one reservation for each task
-
-    async def _write(self, location: str, body: bytes, source: Method | None) -> None:
-        path, bucket, objects = self.require("s3:PutObject", location), self.bucket, self.objects
-        inline_bytes_max = 0 if bucket.is_versioned else INLINE_BODY_BYTES_MAX
-        await objects.quotas.reserve(bucket, path, len(body))
-        stored, sealed = await objects.encryption.store_in(bucket, path, WholeBody(body), inline_bytes_max, source)
-        await objects.buckets.require_same(bucket)
-        written = await objects.writers.into(bucket, self._origin).write(
-            path,
-            stored,
-            condition=Condition("absent"),
-            write_id=None,
-            content_type="application/json" if location.endswith(".json") else "application/octet-stream",
-            attributes=sealed,
-            versioned=bucket.is_versioned,
-        )
-        await objects.buckets.settle(bucket, path, written, objects.random.token())
+        path = self.require("s3:PutObject", location)
+        content_type = "application/json" if location.endswith(".json") else "application/octet-stream"
+        await self.buckets.create_object(self.bucket, self._origin, path, body, content_type, source=source)
 
     async def delete(self, location: str) -> None:
         """Delete an object, as S3 would."""
-        path, node = self.require("s3:DeleteObject", location), self.objects.writers.into(self.bucket, self._origin)
-        await self.objects.buckets.require_same(self.bucket)
+        path, node = self.require("s3:DeleteObject", location), self.buckets.writers.into(self.bucket, self._origin)
+        await self.buckets.guard.require_same(self.bucket)
         await delete_current(node, self.bucket, path, condition=NO_CONDITION, write_id=None)
 
     async def listed(self) -> AsyncIterator[tuple[str, Head]]:
         """The locations and heads of all objects in the directory."""
-        async for path, head in walk(self.objects.writers.node, self.require("s3:GetObject", f"{self.directory}/")):
+        async for path, head in walk(self.buckets.node, self.require("s3:GetObject", f"{self.directory}/")):
             yield SCHEME + path, head
 
     async def times_ms(self) -> dict[str, int]:

@@ -10,19 +10,16 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import TypeVar
 
-from msgspec.structs import replace
-
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.iam.directory import Directory
 from impl.access.iam.sessions import Session
 from impl.access.policy_conditions import RequestProperties
-from impl.errors import AmberioError, NeverWritten
+from impl.errors import AmberioError
 from impl.s3_errors import InvalidAccessKeyId
-from impl.services.buckets.registers import read_bucket
+from impl.services.buckets.service import Buckets
 from impl.services.catalog.entries import Entry, Name, decoded, encoded
 from impl.services.catalog.errors import Forbidden, NoSuchWarehouse
-from impl.services.catalog.files import SCHEME, Files, Objects
+from impl.services.catalog.files import SCHEME, Files
 from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.metrics import LakehouseMetrics
 from impl.services.catalog.store import START, Store
@@ -37,12 +34,12 @@ T = TypeVar("T")
 class Catalog:
     """What all requests on one node share. If it `is_open`, everybody may do everything (`native.anonymous`)."""
 
-    def __init__(self, objects: Objects, directory: Directory, workers: Workers, region: str, is_open: bool) -> None:
-        self.objects = objects
-        self.directory = directory
-        self.region = region
+    def __init__(self, buckets: Buckets, workers: Workers, is_open: bool) -> None:
+        self.buckets = buckets
+        self.directory = buckets.directory
+        self.region = buckets.region
         self.is_open = is_open
-        self.node, self.clock, self.random = objects.writers.node, directory.clock, directory.random
+        self.node, self.clock, self.random = buckets.node, buckets.clock, buckets.random
         self.store = Store(Entry, self.node, self.clock, self.random)
         self.metrics = LakehouseMetrics(self.store.counts)
         self.copying = PathQueues()
@@ -50,12 +47,9 @@ class Catalog:
 
     async def open(self, name: str, identity: Identity, properties: RequestProperties) -> "Warehouse":
         """The warehouse in a bucket; this checks no right. Raises NoSuchWarehouse."""
-        try:
-            bucket = await read_bucket(self.node, name)
-        except NeverWritten:
-            raise NoSuchWarehouse(f"Warehouse does not exist: {name[:100]}; create a bucket of that name") from None
-        owner = self.directory.ring.keys.account_of(bucket.owner)
-        return Warehouse(self, replace(bucket, owner=owner), identity, properties)
+        if (bucket := await self.buckets.find(name)) is None:
+            raise NoSuchWarehouse(f"Warehouse does not exist: {name[:100]}; create a bucket of that name")
+        return Warehouse(self, bucket, identity, properties)
 
     async def reference_to(self, identity: Identity) -> Session:
         """A reference to the caller's key, for work that is done later. It holds no secret. Raises Forbidden."""
@@ -116,7 +110,7 @@ class Warehouse:
 
     def own_files(self, directory: str) -> Files:
         """A directory, with the caller's own rights in the bucket."""
-        return Files(self.catalog.objects, self.bucket, directory, self.identity, self.authorizer.may)
+        return Files(self.catalog.buckets, self.bucket, directory, self.identity, self.authorizer.may)
 
     def namespace_path(self, name: Name) -> str:
         """The register of a namespace; for (), of the warehouse."""

@@ -6,26 +6,25 @@ As in S3, this is best effort: records wait in memory, so a node that is killed 
 import asyncio
 import hashlib
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 import structlog
-from msgspec.structs import replace
+from prometheus_client import Metric
 
+from impl import metrics
 from impl.access.acl import LOG_SERVICE
 from impl.access.arns import resource_of
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import Identity
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.access.principal import of_service
-from impl.environment import Clock
+from impl.background import CLOSE_S, BackgroundTask, Job
 from impl.errors import AmberioError
-from impl.model import WholeBody
-from impl.protocol.change import Condition
 from impl.s3_errors import AccessDenied
 from impl.services.buckets.service import Buckets
-from impl.services.encryption.service import Encryption
 from impl.services.outbox.entries import Origin
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.bucket import Bucket
@@ -49,13 +48,12 @@ class _Stream(NamedTuple):
     day: int
 
 
-class AccessLogs:
+class AccessLogs(Job):
     """The access logs of one node. `records` counts those written and those dropped."""
 
-    def __init__(self, buckets: Buckets, encryption: Encryption, clock: Clock) -> None:
+    def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
-        self._encryption = encryption
-        self._clock = clock
+        self._clock = buckets.clock
         self._open: defaultdict[_Stream, bytearray] = defaultdict(bytearray)
         self._closed: dict[str, tuple[_Stream, bytes]] = {}
         self._held_bytes = 0
@@ -63,8 +61,19 @@ class AccessLogs:
         self._new_bytes = 0
         self._is_full = asyncio.Event()
         self.records: Counter[tuple[str]] = Counter()
+        self.tasks = (BackgroundTask("access logs", self.flush, self._wait, waits_first=True),)
 
-    async def rest(self) -> None:
+    async def close(self) -> None:
+        """Stop, and write the last logs if that can be done soon."""
+        await super().close()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_S):
+                await self.flush()
+
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.ACCESS_LOG_RECORDS.by(self.records)
+
+    async def _wait(self) -> None:
         """Wait until it is time to flush."""
         with suppress(TimeoutError):
             async with asyncio.timeout(self._buckets.writers.settings.access_logs_every_s):
@@ -92,7 +101,7 @@ class AccessLogs:
         for path, (stream, body) in list(self._closed.items()):
             outcome = "written"
             try:
-                await asyncio.create_task(self._write(path, stream, body))  # room in a quota is reserved for a task
+                await self._write(path, stream, body)
             except AmberioError as error:
                 log.warning("access log not written", path=path, reason=str(error))
                 if error.status >= 500:
@@ -118,19 +127,8 @@ class AccessLogs:
         if bucket.owner != stream.owner:
             raise AccessDenied(f"the bucket {bucket.name} has another owner now")
         self._authorize(bucket, path.partition("/")[2], stream)
-        await self._buckets.quotas.reserve(bucket, path, len(body))
-        stored, sealed = await self._encryption.store_in(bucket, path, WholeBody(body), 0)
-        written = await self._buckets.writers.into(bucket, Origin("access_log", account=stream.owner)).write(
-            path,
-            replace(stored, etag=hashlib.md5(body, usedforsecurity=False).hexdigest()),
-            condition=Condition("absent"),
-            write_id=None,
-            content_type="text/plain",
-            attributes=sealed,
-            versioned=bucket.is_versioned,
-        )
-        if written.outcome != "refused":
-            await self._buckets.guard.settle(bucket, path, written, self._buckets.writers.outboxes.new_id())
+        origin, etag = Origin("access_log", account=stream.owner), hashlib.md5(body, usedforsecurity=False).hexdigest()
+        await self._buckets.create_object(bucket, origin, path, body, "text/plain", etag=etag)
 
     def _authorize(self, bucket: Bucket, key: str, stream: _Stream) -> None:
         """Raises AccessDenied if the bucket's policy denies the delivery, or grants the service only other ones.

@@ -14,13 +14,11 @@ import structlog
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.background import BackgroundTask
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError, TargetUnavailable
-from impl.s3_errors import NoSuchBucket
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.delivery import DeliveryClient, message
-from impl.services.jobs.replicator import Replicator
+from impl.services.jobs.replicator import RemoteOf, Replicator
 from impl.services.objects import events
 from impl.services.outbox.entries import ABANDON_MS, Delivery, Entry, delivered, next_for
 from impl.services.outbox.registers import START, Waiting
@@ -52,27 +50,25 @@ class _Lane:
         self.has_work.clear()
 
 
-class Dispatcher:
+class Dispatcher(Job):
     """Delivers what falls to one node."""
 
-    def __init__(
-        self, buckets: Buckets, replicator: Replicator, delivery_client: DeliveryClient, clock: Clock, region: str
-    ) -> None:
+    def __init__(self, buckets: Buckets, delivery_client: DeliveryClient, remote_of: RemoteOf) -> None:
         self._buckets = buckets
         self._writers = buckets.writers
-        self._node = buckets.writers.node
+        self._node = buckets.node
         self._outboxes = buckets.writers.outboxes
-        self._replicator = replicator
+        self._replicator = Replicator(buckets.node, self._outboxes, buckets.encryption, remote_of)
         self._delivery_client = delivery_client
-        self._clock = clock
-        self._region = region
+        self._clock = buckets.clock
         self._targets = {target.name: target for target in self._writers.settings.targets}
         self._lanes = {name: _Lane() for name in (*self._targets, UNKNOWN)}
         self._scan_s = 0.0
         self._backlog: dict[str, Waiting] = {}
         self._outcomes: Counter[tuple[str, str]] = Counter()
+        self.tasks = tuple(self._tasks())
 
-    def tasks(self) -> Iterator[BackgroundTask]:
+    def _tasks(self) -> Iterator[BackgroundTask]:
         """Its tasks; none without targets."""
         if self._targets:
             yield BackgroundTask("outboxes", self._scan, self._rest, waits_first=True)
@@ -156,15 +152,13 @@ class Dispatcher:
             raise TargetUnavailable(f"s3.rules.targets has no {delivery.target} for the account {entry.owner!r}")
         if destination is not None:
             return "delivered" if await self._replicator.replicate(target, destination, path, entry) else "refused"
-        await self._delivery_client.notify(target, message(path, entry, delivery, self._region))
+        await self._delivery_client.notify(target, message(path, entry, delivery, self._buckets.region))
         return "delivered"
 
     async def _is_wanted(self, path: str, entry: Entry, delivery: Delivery) -> bool:
         """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
         name = path.partition("/")[0]
-        try:
-            bucket = await self._buckets.require(name)
-        except NoSuchBucket:
+        if (bucket := await self._buckets.find(name)) is None:
             await require_not_hidden(self._node, name)
             return delivery.target in self._targets
         if bucket.creation_id != entry.creation_id and bucket.owner != entry.owner:

@@ -13,7 +13,10 @@ from os.path import commonprefix
 from typing import Final
 
 import structlog
+from prometheus_client import Metric
 
+from impl import metrics
+from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError
 from impl.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
 from impl.node.interface import Listing, Written
@@ -33,24 +36,31 @@ PAGE: Final = 250
 AT_ONCE: Final = 4
 WORK_MAX: Final = 2000
 """After judging so many rules, which takes milliseconds, other tasks get their turn."""
+FIRST_PASS_S: Final = 300.0
+"""The longest wait for the first lifecycle pass, so that a node that often restarts still makes one."""
 CURSORS: Final = SYSTEM_START + "l/"
 """The prefix of registers that say how far the pass over a bucket has come, for whichever node goes on with it."""
 
 log = structlog.get_logger(__name__)
 
 
-class Lifecycle:
+class Lifecycle(Job):
     """The lifecycle worker of one node. `taken` counts its steps by action, `errors` those that must be repeated."""
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
-        self._node = buckets.writers.node
+        self._node = buckets.node
         self._day_ms = buckets.writers.settings.lifecycle_day_ms
         self.taken: Counter[tuple[str]] = Counter()
         self.errors = 0
         self._work = 0
+        self.tasks = (BackgroundTask("lifecycle", self.run_pass, self._wait, waits_first=True),)
 
-    async def look(self) -> None:
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.LIFECYCLE_STEPS.by(self.taken)
+        yield metrics.LIFECYCLE_ERRORS.of(self.errors)
+
+    async def run_pass(self) -> None:
         """Make one pass over the buckets that fall to this node. Raises NoQuorum."""
         if self._node.cold_tier is not None:
             self._node.cold_tier.evict_transitioned()
@@ -97,6 +107,10 @@ class Lifecycle:
     def now_ms(self) -> int:
         """The time that counts: one clock that is ahead must not empty a bucket."""
         return self._node.quorum_time().earliest_ms
+
+    async def _wait(self) -> None:
+        every_s = self._buckets.writers.settings.lifecycle_every_s
+        await self._buckets.clock.sleep(every_s if self.tasks[0].passes else min(every_s, FIRST_PASS_S))
 
     async def _pass(self, bucket: Bucket) -> None:
         rules = [rule for rule in self.schedule(bucket).rules if rule.status == "Enabled"]

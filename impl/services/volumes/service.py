@@ -12,7 +12,7 @@ from impl.background import BackgroundTask, Job, every
 from impl.config.apis import VolumeSettings
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
-from impl.model import INLINE_BODY_BYTES_MAX, Stored
+from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.services.volumes.catalog import Catalog, Holder
@@ -119,7 +119,7 @@ class NodeStore:
     async def _put(self, path: str, value: Found, condition: Condition, write_id: str) -> bool:
         stored = Stored(value.body, (), len(value.body), str(value.tag))
         if len(value.body) > INLINE_BODY_BYTES_MAX:
-            in_parts = await self._node.store(path, _Whole(value.body), INLINE_BODY_BYTES_MAX)
+            in_parts = await self._node.store(path, WholeBody(value.body), INLINE_BODY_BYTES_MAX)
             stored = msgspec.structs.replace(in_parts, etag=stored.etag)
         written = await self._node.write(path, stored, condition=condition, write_id=write_id, content_type="")
         return written.outcome != "refused"
@@ -134,15 +134,3 @@ class NodeStore:
                 if not may_pass or self._clock.monotonic_s() >= end_s:
                     raise
             await self._clock.sleep(RETRY_S)
-
-
-class _Whole:
-    """A `BodySource` of bytes that are all there."""
-
-    def __init__(self, body: bytes) -> None:
-        self.size_bytes: int | None = len(body)
-        self._rest = body
-
-    async def read(self) -> bytes:
-        body, self._rest = self._rest, b""
-        return body

@@ -7,7 +7,7 @@ The function's name is the operation's in metrics and logs. It must check a righ
 """
 
 import base64
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple, TypeVar
@@ -74,11 +74,11 @@ class Call:
     def s3_settings(self) -> dict[str, str]:
         """The properties with which the client finds the warehouse's files."""
         regions = dict.fromkeys(("s3.region", "client.region"), self.catalog.region)
-        return {"s3.endpoint": origin_of(self.request), "s3.path-style-access": "true", **regions}
+        return {"s3.endpoint": self.request.base_url, "s3.path-style-access": "true", **regions}
 
     def body(self, kind: type[T]) -> T:
         """The body. Raises CatalogError."""
-        return decode_body(self.content, kind)
+        return arguments.json_body(self.content, kind, CatalogError)
 
     async def find(self, kind: Kind, name: Name) -> Resource:
         """Something that the body names. Raises CatalogError."""
@@ -119,7 +119,7 @@ class Call:
     async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Response:
         """A page of items, each of which comes with its position. A client that knows no pages gets all."""
         size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
-        if not size.isdecimal() or len(size) > 10 or not int(size):
+        if not arguments.is_number(size, 1):
             raise CatalogError(f"pageSize is {size[:20]!r}; use a positive number")
         found, last, size_bytes = list[object](), "", 0
         async for position, item in items:
@@ -153,27 +153,6 @@ def operation(method: str, *urls: str) -> Callable[[Handler], Handler]:
     return declare
 
 
-def decode_body(content: bytes, kind: type[T]) -> T:
-    """A JSON body; an empty one is an empty object. Raises CatalogError."""
-    try:
-        return msgspec.json.decode(content or b"{}", type=kind)
-    except (ValueError, RecursionError) as error:
-        raise CatalogError(f"the body is not valid: {str(error)[:200]}") from None
-
-
 def split(segment: str) -> Name:
     """The levels of a namespace in a URL. Java's clients encode a space as `+`. Raises CatalogError."""
     return checked(tuple(unquote_plus(segment).split(SEPARATOR))) if segment else ()
-
-
-def origin_of(request: Request) -> str:
-    """The URL of this cluster, as the client reaches it."""
-    return f"{'https' if request.is_tls else 'http'}://{request.header(b'host')}"
-
-
-def matched(url: str, path: Sequence[str]) -> dict[str, str] | None:
-    """The segments of a path that stand for the {variables} of a URL; None if it is another URL."""
-    pairs = list(zip(wanted := url.split("/")[1:], path, strict=False))
-    if len(wanted) != len(path) or not all(given and (name == given or name[0] == "{") for name, given in pairs):
-        return None
-    return {name[1:-1]: given for name, given in pairs if name[0] == "{"}

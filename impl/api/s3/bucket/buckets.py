@@ -25,7 +25,7 @@ from impl.s3_errors import (
     InvalidArgument,
     InvalidBucketName,
 )
-from impl.services.buckets.registers import write_bucket
+from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.object_lock import ObjectLockConfiguration
 
@@ -48,7 +48,7 @@ async def create(call: Call) -> Response:
             f"was sent to; this cluster is {call.buckets.region}."
         )
     owner = call.verified.identity.owner
-    now_ms = call.backend.clock.now_ms()
+    now_ms = call.buckets.clock.now_ms()
     creation_id = f"{now_ms:x}-{call.request.request_id}"
     documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
     bucket = Bucket(name, now_ms, owner, call.buckets.region, documents=documents, creation_id=creation_id)

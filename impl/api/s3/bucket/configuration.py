@@ -62,7 +62,7 @@ async def put_documents(call: Call, status: int, **given: object) -> Response:
 
 async def changed(call: Call, wanted: object, edit: Callable[[Bucket], Bucket], status: int = 200) -> Response:
     """Change the bucket; a retry is recognised by `wanted`. Raises the errors of `Buckets.change`."""
-    etag = f"{call.backend.clock.now_ms():x}-{call.request.request_id}"
+    etag = f"{call.buckets.clock.now_ms():x}-{call.request.request_id}"
     await call.buckets.change(call.found, edit, etag, call.write_id(wanted))
     return Response(status)
 

@@ -52,7 +52,7 @@ async def put_policy(call: Call) -> Response:
     """PutBucketPolicy."""
     document = await call.document()
     policy = parse(document, call.bucket)
-    bindings = await bind(policy, call.buckets.directory.stored_account) if call.buckets.directory else ()
+    bindings = await bind(policy, call.buckets.directory.stored_account)
 
     def edit(bucket: Bucket) -> Bucket:
         if policy.is_public and bucket.blocked.block_public_policy:

@@ -99,13 +99,10 @@ def _check_target(call: Call, name: str, replicas: bool) -> None:
 
 async def _check_log_bucket(call: Call, to: LoggingEnabled) -> None:
     """It must have the same owner, and the caller must itself be allowed to write there."""
-    unfit = s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
-    try:
-        bucket = await call.buckets.require(to.target_bucket)
-    except s3_errors.NoSuchBucket:
-        raise unfit from None
-    if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
-        raise unfit
+    bucket = await call.buckets.find(to.target_bucket)
+    lock = bucket.documents.object_lock if bucket else None
+    if bucket is None or bucket.owner != call.found.owner or (lock and lock.rule):
+        raise s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
     authorizer = Authorizer(call.verified.identity, bucket, call.properties, _may_all(call))
     authorizer.require("s3:PutObject", f"{to.target_prefix}*")
 

@@ -11,6 +11,7 @@ import structlog
 
 from impl.access.actions import action_on
 from impl.api.http import conditions
+from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Response
 from impl.api.s3 import versions
 from impl.api.s3.call import Call, xml_response
@@ -146,7 +147,7 @@ def _target(call: Call) -> DeleteTarget:
     if "if-none-match" in call.headers:
         raise NotImplementedByS3(Header="If-None-Match")
     size, modified = call.headers.get(_SIZE), call.headers.get(_MODIFIED)
-    if size is not None and not (size.isascii() and size.isdigit() and len(size) <= 18):
+    if size is not None and not is_number(size):
         raise InvalidArgument(f"{_SIZE} must be a number of bytes", ArgumentName=_SIZE, ArgumentValue=size[:80])
     modified_at_s = None if modified is None else conditions.http_date_s(modified)
     if modified is not None and modified_at_s is None:

@@ -65,7 +65,7 @@ async def create(call: Call) -> Response:
     attributes = metadata.of_request(call.headers, call.acl)
     kind = checksums.of_new_upload(call.headers)
     bucket = call.found
-    seed = f"{call.node.cluster_id} {call.request.request_id} {call.backend.clock.now_ms()}"
+    seed = f"{call.node.cluster_id} {call.request.request_id} {call.buckets.clock.now_ms()}"
     upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
     upload_id += UPLOAD_ID_END if call.node.is_logged(call.path) else ""
     attributes += lock_headers.of_upload(call.headers)
@@ -89,7 +89,7 @@ async def create(call: Call) -> Response:
         raise
     headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
     document = InitiateMultipartUploadResult(call.bucket, call.key, upload_id)
-    about = encryption_headers(call, key) + state_headers.of_upload(call, call.backend.clock.now_ms())
+    about = encryption_headers(call, key) + state_headers.of_upload(call, call.buckets.clock.now_ms())
     return xml_response(document, headers + about)
 
 
@@ -119,14 +119,14 @@ async def copy_part(call: Call) -> Response:
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
     body = await _copied(call, kind.algorithm)
     stored = await _store(call, number, body)
-    copied = CopyPartResult(call.backend.clock.now_ms(), stored.etag, body.checksum)
+    copied = CopyPartResult(call.buckets.clock.now_ms(), stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key))
 
 
 async def _store(call: Call, number: int, body: CheckedBody) -> Stored:
     upload_id = call.arguments["uploadId"]
     await call.buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
-    stored = await call.backend.encryption.store(call.path, body, call.data_key, 0, number)
+    stored = await call.buckets.encryption.store(call.path, body, call.data_key, 0, number)
     stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
     await call.node.write(
         part_path(upload_id, number),
@@ -213,7 +213,7 @@ async def complete(call: Call) -> Response:
     await call.buckets.guard.settle(call.found, call.path, written, call.request.request_id)
     with once_written("complete, but the upload is not gone yet"):
         await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
-    call.backend.upload_meter.durations.add(max(0, call.backend.clock.now_ms() - upload.updated_at_ms) / 1000)
+    call.backend.upload_meter.durations.add(max(0, call.buckets.clock.now_ms() - upload.updated_at_ms) / 1000)
     return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
 
 
@@ -240,7 +240,7 @@ async def _completed_before(call: Call, write_id: str) -> Response:
 
 def _completed(call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
     etag = written.etag or ""
-    location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
+    location = call.request.base_url + call.request.path
     completed = CompleteMultipartUploadResult(
         location, call.bucket, call.key, etag, checksum, checksum.type if checksum else None
     )

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing, versions
 from impl.api.s3.call import Call, http_time, xml_response
@@ -52,7 +53,7 @@ def _wanted(call: Call) -> frozenset[str]:
 
 def _marker(call: Call) -> int:
     text = call.headers.get(_MARKER, "0")
-    if not (text.isascii() and text.isdigit() and len(text) <= 9):
+    if not is_number(text, 0, 2**31 - 1):
         raise InvalidArgument(
             f"{_MARKER} must be an integer between 0 and 2147483647", ArgumentName=_MARKER, ArgumentValue=text[:200]
         )

@@ -27,7 +27,7 @@ async def for_write(call: Call) -> Call:
         return call
     if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
         raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
-    return replace(call, data_key=await call.backend.encryption.new_key(method, _customer_key(call, sse.CUSTOMER)))
+    return replace(call, data_key=await call.buckets.encryption.new_key(method, _customer_key(call, sse.CUSTOMER)))
 
 
 async def for_part(call: Call, upload: Head) -> Call:
@@ -52,14 +52,14 @@ async def of(call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> D
     envelope, customer_key = envelope_of(head.attributes), _customer_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
-    return None if envelope is None else await call.backend.encryption.open(envelope, customer_key)
+    return None if envelope is None else await call.buckets.encryption.open(envelope, customer_key)
 
 
 async def enveloped(call: Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
     """A body and its attributes as the head of an encrypted version has them."""
     private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
     envelope = replace(key.envelope, private=key.hidden(private))
-    sealed = await call.backend.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
+    sealed = await call.buckets.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
     public = (pair for pair in attributes if pair not in private)
     return replace(stored, etag=key.etag(stored.etag)), (*public, *sealed)
 
@@ -69,7 +69,7 @@ async def completed(call: Call, attributes: Attributes, parts: Iterable[tuple[in
     if (envelope := envelope_of(attributes)) is None:
         return attributes
     others = (pair for pair in attributes if pair[0] not in (ENVELOPE, STORED_BYTES))
-    return (*others, *await call.backend.encryption.attributes(envelope, parts))
+    return (*others, *await call.buckets.encryption.attributes(envelope, parts))
 
 
 def _customer_key(call: Call, names: tuple[str, ...]) -> bytes | None:

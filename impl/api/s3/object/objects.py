@@ -81,7 +81,7 @@ async def store(call: Call, body: CheckedBody) -> Stored:
         if len(whole) == body.announced_bytes:
             return Stored(whole, (), len(whole), body.md5)
     admitted = await call.buckets.quotas.admit(call.found, call.path, body)
-    stored = await call.backend.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
+    stored = await call.buckets.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
     return msgspec.structs.replace(stored, etag=body.md5)
 
 

@@ -37,8 +37,7 @@ def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
     quoted = ("ETag", f'"{etag}"')
     if (elsewhere := _redirect(call, fields.get("success_action_redirect") or fields.get("redirect", ""), etag)) != "":
         return Response(_SEE_OTHER, (quoted, ("Location", elsewhere), *about))
-    scheme = "https" if call.request.is_tls else "http"
-    location = f"{scheme}://{call.headers.get('host', '')}{_path(call)}"
+    location = call.request.base_url + _path(call)
     headers = (quoted, ("Location", location), *about)
     status = _STATUSES.get(fields.get("success_action_status", ""), _NO_CONTENT)
     if status != 201:

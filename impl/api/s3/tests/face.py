@@ -34,7 +34,8 @@ class Face:
 
     def __init__(self, node: NodeDouble | None = None, rules: RuleSettings | None = None) -> None:
         self.node = node or NodeDouble()
-        self.api = services_over(self.node, s3=S3Settings(anonymous=True, rules=rules or RuleSettings())).s3
+        self.services = services_over(self.node, s3=S3Settings(anonymous=True, rules=rules or RuleSettings()))
+        self.api = self.services.s3
         self._count = 0
 
     async def request(

@@ -1,7 +1,6 @@
 """Objects that are in the archive, and not imported yet, belong to their bucket all the same."""
 
 from impl.api.s3.tests.face import BUCKET, Face, run
-from impl.services.buckets.registers import read_bucket
 
 
 def test_their_bucket_cannot_be_deleted() -> None:
@@ -16,6 +15,6 @@ def test_nobody_gets_them_by_creating_their_bucket_first() -> None:
     async def story(face: Face) -> None:
         face.node.not_imported.add("archived/key")
         assert (await face.request("PUT", "/archived", headers={"x-amz-acl": "public-read"})).status == 409
-        assert (await read_bucket(face.node, "archived")).is_placeholder
+        assert (await face.services.buckets.require("archived")).is_placeholder
 
     run(story)

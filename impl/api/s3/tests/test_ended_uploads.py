@@ -131,7 +131,7 @@ def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_cli
             head.deleted for path, head in node.heads.items() if path.startswith((f"{SYSTEM_START}u/", "/b/"))
         )
         there = left(face)
-        await face.api.end_uploads()
+        await face.services.buckets.uploads.end_leftovers()
         assert left(face) == ([] if is_over else there)
 
     run(story, node)
@@ -141,7 +141,7 @@ def test_an_upload_that_goes_on_is_left_alone() -> None:
     async def story(face: Face) -> None:
         query = await begin(face)
         etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
-        await face.api.end_uploads()
+        await face.services.buckets.uploads.end_leftovers()
         assert (await face.request("POST", KEY, query, COMPLETE.format(etag).encode())).status == 200
 
     run(story)
@@ -169,7 +169,7 @@ def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_g
                 query = await begin(face)
 
         node.before = before
-        await face.api.end_uploads()
+        await face.services.buckets.uploads.end_leftovers()
         node.before = None
         assert (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).status == 200
         assert not set(old) & set(left(face))

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -10,9 +11,9 @@ from msgspec.structs import replace
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
-from impl.services.buckets.registers import write_bucket
+from impl.errors import KeyUnavailable
+from impl.services.buckets.service import write_bucket
 from impl.services.jobs import access_logs
-from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.rules import elements
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.bucket import Bucket, Documents, EncryptionRule, Quota
@@ -27,7 +28,7 @@ async def logs_after(face: Face, name: str, requests: int) -> int:
     """How many logs a bucket has after so many requests, each followed by a flush."""
     for _ in range(requests):
         await face.request("HEAD", f"/{name}")
-        await face.api.jobs(RealDeliveryClient()).close()
+        await face.services.access_logs.close()
     return sum(path.startswith(f"{name}/") for path in face.node.heads)
 
 
@@ -43,7 +44,8 @@ def test_logs_that_cannot_be_written_leave_room_for_those_of_other_accounts(monk
     monkeypatch.setattr(access_logs, "BUFFER_BYTES_MAX", 2000)
 
     async def story(face: Face) -> None:
-        await logging_to_itself(face, "stuck", encryption=EncryptionRule("AES256"))  # this node has no master key
+        await logging_to_itself(face, "stuck", encryption=EncryptionRule("AES256"))
+        monkeypatch.setattr(face.services.keys, "seal", AsyncMock(side_effect=KeyUnavailable("no master key")))
         await logging_to_itself(face, "other")
         assert (await logs_after(face, "stuck", 15), await logs_after(face, "other", 1)) == (0, 1)
 

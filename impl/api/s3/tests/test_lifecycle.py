@@ -10,7 +10,6 @@ from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
 from impl.errors import NoQuorum
 from impl.services.jobs import lifecycle
-from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.rules.elements import DAY_MS
 from impl.tests.moved import assert_moved
 
@@ -34,7 +33,7 @@ async def keep_versions(face: Face) -> None:
 async def left_on(face: Face, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
     """The versions of each key after a pass at the beginning of this day."""
     face.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
-    await lifecycle.Lifecycle(face.api.buckets).look()
+    await lifecycle.Lifecycle(face.services.buckets).run_pass()
     heads = face.node.heads.items()
     return {path.split("/")[1]: head.version_ids for path, head in heads if path[0] != "/" and head.versions}
 
@@ -155,9 +154,9 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         await configure(face, DAILY)
         for key in "abcd":
             await face.request("PUT", f"{BUCKET}/{key}")
-        node.meanwhile, jobs = fail_once, face.api.jobs(RealDeliveryClient())
-        await jobs.lifecycle.look()
-        assert_moved(jobs, metrics.LIFECYCLE_ERRORS)
+        node.meanwhile, job = fail_once, face.services.lifecycle
+        await job.run_pass()
+        assert_moved(job, metrics.LIFECYCLE_ERRORS)
         assert list(await left_on(face, 9)) == ["a", "b"]
         assert await left_on(face, 9) == {}
         assert "".join(pages) == "-ab" + "bc" + "-a"

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Mapping
+from functools import partial
 
 import pytest
 from hypothesis import example, given
@@ -10,12 +11,14 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from impl.api.s3.api import OTHERS
+from impl.api.s3.remote import S3Remote
 from impl.api.s3.tests.face import BUCKET, Face
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import TargetUnavailable
-from impl.services.buckets.registers import change_bucket
+from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
+from impl.services.jobs.dispatcher import Dispatcher
 
 PATH = f"{BUCKET[1:]}/k"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -39,7 +42,7 @@ class Sites:
         return (await self.near.request("PUT", BUCKET, "replication", RULE.format(destination).encode())).error
 
     async def deliver(self, path: str = PATH) -> None:
-        dispatcher = self.near.api.jobs(self)._dispatcher
+        dispatcher = Dispatcher(self.near.services.buckets, self, partial(S3Remote, self))
         try:
             await dispatcher._empty(path, "far")
         except TargetUnavailable:
@@ -76,7 +79,7 @@ def test_each_version_arrives_once_and_in_order_though_generations_repeat(steps:
                 continue
             sizes.append(number if step == "put" else 0)
             await near.request(step.upper(), f"/{PATH}", body=bytes(sizes[-1]))
-            (entry,) = await near.api.buckets.writers.outboxes.update(PATH)
+            (entry,) = await near.services.buckets.writers.outboxes.update(PATH)
             event = json.loads(message(PATH, entry, entry.deliveries[0], ""))["Records"][0]
             sequencers.append(event["s3"]["object"]["sequencer"])
             if step == "put":
@@ -109,7 +112,8 @@ def test_the_outbox_of_a_former_owner_is_not_delivered_by_the_rules_of_the_next(
     async def story() -> None:
         await (sites := Sites()).open()
         await sites.near.request("PUT", f"/{PATH}")
-        await change_bucket(sites.near.node, BUCKET[1:], lambda old: replace(old, owner="next", creation_id="2"), "2")
+        old = await sites.near.services.buckets.require(BUCKET[1:])
+        await write_bucket(sites.near.node, replace(old, owner="next", creation_id="2"), "2")
         await sites.deliver()
         assert sites.sent == []
 

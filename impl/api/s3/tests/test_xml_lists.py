@@ -14,7 +14,7 @@ from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import Owner, VersioningConfiguration
 from impl.api.s3.wire.responses import CommonPrefix, ListBucketResult, contents_of
-from impl.services.buckets.registers import write_bucket
+from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import placeholder
 from impl.storage.tests.rig import head
 from impl.summary import summary_of
