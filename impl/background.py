@@ -63,8 +63,8 @@ class Job(Collector):
 class JobGroup(Job):
     """Jobs that start in order and close in reverse, so each may use those before it. Unless enabled, none starts."""
 
-    def __init__(self, *jobs: Job, is_enabled: bool = True) -> None:
-        self._jobs = jobs
+    def __init__(self, *jobs: Job | None, is_enabled: bool = True) -> None:
+        self._jobs = [job for job in jobs if job is not None]
         self._is_enabled = is_enabled
 
     def all_tasks(self) -> Sequence["BackgroundTask"]:

@@ -14,11 +14,9 @@ from ci.bench.growth import fill
 from impl.api.s3.wire.responses import contents_of
 from impl.model import ReplicaSet
 from impl.node.coordinator.lister import Lister, Objects, summarised
-from impl.node.limits import Timing
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage.tests.rig import opened
-from impl.trace import NoTrace
 
 KEYS = 10_000
 PAGE = 1000
@@ -40,7 +38,7 @@ async def _pairs(directory: Path) -> list[tuple[float, float]]:
     unused: Any = None
     async with opened(directory) as store:
         lister = Lister(
-            seen_by("n1", ReplicaSet(("n1",), 1)), store.queries, unused, unused, NoTrace(), timing=Timing()
+            context_of(topology=seen_by("n1", ReplicaSet(("n1",), 1)), queries=store.queries, peers=unused), unused
         )
         gc.freeze()  # as a node does
         gc.set_threshold(YOUNG_OBJECTS_MAX)

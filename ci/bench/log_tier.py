@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 
 from impl.archive.directory import open_directory
+from impl.cluster.clocks import Clocks
 from impl.config.schema import MIB
 from impl.config.tiers import LogSettings
 from impl.environment import RealClock, RealDisk, RealRandom
@@ -150,7 +151,9 @@ async def shipping(root: Path) -> None:
 
     def node(name: str) -> LogService:
         around = Surroundings(log, archive, "", RealFiles(root.with_name(name)), clock, random)
-        return LogService(name, LogSettings(trim_after_s=0.0, ship_every_s=0.0), around, 2**40)
+        return LogService(
+            name, LogSettings(trim_after_s=0.0, ship_every_s=0.0), around, 2**40, Clocks(around.clock, ()).quorum_time
+        )
 
     def requests() -> float:
         families = (each for each in archive.metrics.collect() if each.name == "amberio_archive_requests")

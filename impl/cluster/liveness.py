@@ -28,11 +28,18 @@ class PeerStatus(msgspec.Struct, frozen=True):
 
 
 class Liveness:
-    """The view of one node. `on_news` is called when others should learn at once what this node reports of itself."""
+    """The view of one node."""
 
-    def __init__(self, hello: wire.Hello, others: Collection[str], clock: Clock, marks: Marks | None = None) -> None:
-        self.on_news: Callable[[], None] = lambda: None
-        self.has_failed_disk: Callable[[], bool] = lambda: False
+    def __init__(
+        self,
+        hello: wire.Hello,
+        others: Collection[str],
+        clock: Clock,
+        marks: Marks | None = None,
+        has_failed_disk: Callable[[], bool] = bool,
+    ) -> None:
+        self._subscribers: list[Callable[[], None]] = []
+        self._has_failed_disk = has_failed_disk
         self._marks = marks
         self._hello = hello
         self._clock = clock
@@ -88,9 +95,17 @@ class Liveness:
     def draining(self, wanted: bool) -> None:
         if wanted != self.draining:
             self._view.announce_draining(wanted)
-            self.on_news()
+            self._announce()
 
     # -- for the links
+
+    def subscribe(self, on_news: Callable[[], None]) -> None:
+        """Call `on_news` whenever others should learn at once what this node reports of itself."""
+        self._subscribers.append(on_news)
+
+    def _announce(self) -> None:
+        for on_news in self._subscribers:
+            on_news()
 
     def pulse(self) -> bytes:
         """The payload of a ping or of its answer."""
@@ -112,7 +127,7 @@ class Liveness:
             self._incarnations[pulse.hello.node] = pulse.hello.incarnation
         self._view.reached(pulse.hello.node, now_s)
         if self._view.merge(pulse.rumours, now_s):
-            self.on_news()
+            self._announce()
 
     def vouched(self, node_id: str) -> None:
         """Another node has reached this one for us."""
@@ -124,6 +139,6 @@ class Liveness:
 
     def tick(self) -> list[Probe]:
         """Raise suspicion with time; returns which nodes to probe, and through whom."""
-        if self.has_failed_disk() and not self._view.is_degraded(self._hello.node):
+        if self._has_failed_disk() and not self._view.is_degraded(self._hello.node):
             self._view.announce_degraded()
         return self._view.tick(self._clock.monotonic_s())

@@ -37,10 +37,9 @@ class Kept(Protocol):
 
 
 class Marks:
-    """The marks that one node knows. It decides when those of its own disks rise (impl/storage/watermarks.py).
+    """The marks that one node knows.
 
-    `on_old_copies` is called with its own disks that turn out to be old copies. `on_risen` is called when the mark of
-    one has risen: the others must learn of it before they get a vote that rests on the same commit. `are_enough`
+    `on_old_copies` is called with its own disks that turn out to be rolled back. `are_enough`
     decides whether these other nodes suffice to confirm the disks; once they have, `is_confirmed` is true.
     """
 
@@ -49,14 +48,11 @@ class Marks:
         node_id: str,
         others: Collection[str],
         kept: Kept,
-        clock: Clock,
-        are_enough: Callable[[Collection[str]], bool] = lambda nodes: True,
+        are_enough: Callable[[Collection[str]], bool],
+        on_old_copies: Callable[[Collection[int]], None],
     ) -> None:
-        self.on_old_copies: Callable[[Collection[int]], None] = lambda disks: None
-        self.on_risen: Callable[[], None] = lambda: None
+        self._on_old_copies = on_old_copies
         self.is_confirmed = are_enough(())
-        self._clock = clock
-        self._risen_s: dict[int, float] = {}
         self._are_enough = are_enough
         self._reported: set[str] = set()
         self._node_id = node_id
@@ -83,24 +79,37 @@ class Marks:
                 self._known[disk] = mark
         old = old_copies(self._node_id, self._kept, reported)
         if old:
-            self.on_old_copies(old)
+            self._on_old_copies(old)
         elif not self.is_confirmed:
             self._reported.add(node)
             self.is_confirmed = self._are_enough(self._reported)
-
-    def is_due(self, disk: int) -> bool:
-        """Should the next commit on this disk of the node raise its mark?"""
-        return self.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
-
-    def has_risen(self, disk: int) -> None:
-        """Report at once that the mark of this disk has risen."""
-        self._risen_s[disk] = self._clock.monotonic_s()
-        self.on_risen()
 
     async def keep(self) -> None:
         """Write the known marks of other nodes to the disks, and raise their own if need be; raises AmberioError."""
         with suppress(DiskFull):  # reported by storage/reserve.py; a full disk does not vote meanwhile
             await self._kept.persist(self._known)
+
+
+class WatermarkPacer:
+    """Decides when the watermarks of this node's disks rise (impl/storage/watermarks.py).
+
+    `report` is called when one has: the others must learn of it before they get a vote that rests on the same commit.
+    """
+
+    def __init__(self, marks: Marks, clock: Clock, report: Callable[[], None]) -> None:
+        self._marks = marks
+        self._clock = clock
+        self._report = report
+        self._risen_s: dict[int, float] = {}
+
+    def is_due(self, disk: int) -> bool:
+        """Should the next commit on this disk of the node raise its mark?"""
+        return self._marks.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
+
+    def has_risen(self, disk: int) -> None:
+        """Report at once that the mark of this disk has risen."""
+        self._risen_s[disk] = self._clock.monotonic_s()
+        self._report()
 
 
 def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozenset[int]:

@@ -57,7 +57,7 @@ class Peers:
         self._clock = endpoint.clock
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
-        self._liveness.on_news = self._ping_all
+        self._liveness.subscribe(self._ping_all)
         self._control, self._bulk = _Channels("control", endpoint), _Channels("bulk", endpoint)
         self._addresses: Mapping[str, tuple[str, int]] = {}
         self._dialling: dict[Channel, asyncio.Task[None]] = {}

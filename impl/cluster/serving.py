@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import structlog
 
@@ -60,15 +60,23 @@ class Dialling(Protocol):
     def leave_earlier(self, node: str, disk_generation: int) -> None: ...
 
 
+class NodeHandlers(NamedTuple):
+    """What handles the frames that are about neither registers nor parts."""
+
+    on_fence_disk: Callable[[str, str, tuple[int, ...] | None], str]
+    on_behind: Callable[[str, str, Ballot], None]
+    on_recall: Callable[[str], None]
+    on_call: Callable[[bytes], Awaitable[bytes]]
+    shards: Shards
+
+
 class PeerServer:
     """Answers other nodes."""
 
-    def __init__(self, endpoint: Endpoint, peers: Dialling, registers: Registers, parts: Parts) -> None:
-        self.on_fence_disk: Callable[[str, str, tuple[int, ...] | None], str] = lambda node, cause, slots: ""
-        self.on_behind: Callable[[str, str, Ballot], None] = lambda path, source, accepted: None
-        self.on_recall: Callable[[str], None] = lambda path: None
-        self.on_call: Callable[[bytes], Awaitable[bytes]]
-        self.shards: Shards
+    def __init__(
+        self, endpoint: Endpoint, peers: Dialling, registers: Registers, parts: Parts, node: NodeHandlers
+    ) -> None:
+        self._node = node
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
         self._peers = peers
@@ -126,10 +134,10 @@ class PeerServer:
             self._begin(link, request_id, self._lacking(link, request_id, wire.decode_deletions(payload)))
         elif kind is Kind.BEHIND:
             behind = wire.decode_behind(payload)
-            self.on_behind(behind.path, behind.source, behind.accepted)
+            self._node.on_behind(behind.path, behind.source, behind.accepted)
             link.send(Kind.NOTED, request_id, b"")
         elif kind is Kind.RECALL:
-            self.on_recall(wire.decode_path(payload))
+            self._node.on_recall(wire.decode_path(payload))
             link.send(Kind.NOTED, request_id, b"")
         elif kind is Kind.PUT_PART:
             self._busy(link, 1)
@@ -147,9 +155,9 @@ class PeerServer:
                 )
             self._begin(link, request_id, self._meet(link, request_id, meet))
         elif kind is Kind.CALL:
-            self._begin(link, request_id, self._call(link, request_id, self.on_call, payload))
+            self._begin(link, request_id, self._call(link, request_id, self._node.on_call, payload))
         elif kind is Kind.SHARDS:
-            self._begin(link, request_id, self._call(link, request_id, self.shards.serve, payload))
+            self._begin(link, request_id, self._call(link, request_id, self._node.shards.serve, payload))
         elif kind is Kind.ASK_DISK_GENERATION:
             self._door.respond_uninitialised(link, received)
         else:
@@ -201,13 +209,13 @@ class PeerServer:
         link.send(
             Kind.DISK_FENCED,
             request_id,
-            wire.encode(wire.DiskFenced(self.on_fence_disk(meet.node, meet.cause, meet.slots))),
+            wire.encode(wire.DiskFenced(self._node.on_fence_disk(meet.node, meet.cause, meet.slots))),
         )
 
     async def _put(self, link: Link, request_id: int, header: wire.PartHeader, chunks: list[bytes]) -> None:
         try:
             if header.shard:
-                stored = wire.Stored(False, await self.shards.put(header, chunks))
+                stored = wire.Stored(False, await self._node.shards.put(header, chunks))
             else:
                 stored = wire.Stored(await self._parts.put(header.slot, header.digest, chunks))
         except DigestMismatch as error:  # the header was authentic, and nodes hash what they send
@@ -220,7 +228,7 @@ class PeerServer:
     async def _get(self, link: Link, request_id: int, request: wire.PartHeader) -> None:
         try:
             if request.shard:
-                digest, part = await self.shards.get(request.slot, request.shard)
+                digest, part = await self._node.shards.get(request.slot, request.shard)
             else:
                 digest, part = request.digest, await self._parts.get(request.slot, request.digest)
             header = wire.PartHeader(request.slot, digest, len(part), request.shard)

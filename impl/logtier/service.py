@@ -16,6 +16,7 @@ from impl.logtier.objects import Objects
 from impl.logtier.reports import LogStatus
 from impl.logtier.shipper import Shipper
 from impl.logtier.tier import WAIT_S, Surroundings, Tier
+from impl.protocol.retention import QuorumTime
 
 LOOK_EVERY_S: Final = 0.25
 FOLLOW_REST_S: Final = 0.005
@@ -30,11 +31,18 @@ log = structlog.get_logger(__name__)
 class LogService(Job):
     """The log tier of one node. Closing it closes the log and the archive, too."""
 
-    def __init__(self, node_id: str, settings: LogSettings, around: Surroundings, object_bytes_max: int) -> None:
+    def __init__(
+        self,
+        node_id: str,
+        settings: LogSettings,
+        around: Surroundings,
+        object_bytes_max: int,
+        time: Callable[[], QuorumTime],
+    ) -> None:
         self.tier = tier = Tier(settings, around)
         self.objects = Objects(tier, object_bytes_max)
         self.drill = Drill(tier)
-        self.shipper = shipper = Shipper(tier, node_id)
+        self.shipper = shipper = Shipper(tier, node_id, time)
         self.is_follower = node_id in settings.followers
         self._node_id = node_id
         self._lag_bytes = 0

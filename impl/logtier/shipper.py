@@ -24,11 +24,10 @@ TRIMS_WAITING_MAX: Final = 4096
 class Shipper:
     """`elect`, `ship` and `compact` are the looks of three background tasks; the last two idle without a term."""
 
-    def __init__(self, tier: Tier, node_id: str) -> None:
+    def __init__(self, tier: Tier, node_id: str, time: Callable[[], QuorumTime]) -> None:
+        """`time` is that of the cluster: a single wrong clock must not expire the history."""
         self.writer: Writer | None = None
-        now_ms = tier.around.clock.now_ms
-        self.time: Callable[[], QuorumTime] = lambda: QuorumTime(now_ms(), now_ms())
-        """The cluster's time, where there is one: a single wrong clock must not expire the history."""
+        self._time = time
         self._tier = tier
         self._around = tier.around
         self._settings = tier.settings
@@ -70,7 +69,7 @@ class Shipper:
         """Do one compaction after the other while any is due, and delete what they have replaced."""
         while (writer := self.writer) is not None:
             manifest = await writer.fenced()
-            before_ms = self.time().earliest_ms - int(1000 * self._settings.retention_s)
+            before_ms = self._time().earliest_ms - int(1000 * self._settings.retention_s)
             if runs := compaction.to_expire(manifest, before_ms):
                 await self._expire(writer, runs)
             elif runs := compaction.to_merge(manifest, self._settings.fanout, self._around.sizes.run_bytes_max):
@@ -132,7 +131,7 @@ class Shipper:
             yield sorted(rows, key=lambda row: row.key)
 
         with ExitStack() as plans:
-            now_ms = self.time().latest_ms
+            now_ms = self._time().latest_ms
             planned = [plans.enter_context(writer.planning(0, rows[0].seq, rows[-1].seq, now_ms)) for rows in segments]
             uploads = (writer.upload(run, in_order(rows)) for run, rows in zip(planned, segments, strict=True))
             results = await asyncio.gather(*uploads, return_exceptions=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
-from copy import copy
+from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
@@ -11,10 +11,12 @@ from impl.config.tiers import names_a_bucket
 from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
+from impl.node.cache.tiering import Tiering
+from impl.node.context import NodeContext
 from impl.node.coordinator import locks
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Listing, Objects, listed_bytes, summarised
-from impl.node.coordinator.uploads import BodySource
-from impl.node.node import LIST_LIMIT_MAX, Node, Written
+from impl.node.node import LIST_LIMIT_MAX, Node, Requests, Written
+from impl.node.parts.uploads import BodySource
 from impl.protocol.change import Change, Condition, resolved
 
 if TYPE_CHECKING:
@@ -22,19 +24,26 @@ if TYPE_CHECKING:
 
 
 class LoggedNode(Node):
-    """`log` must be set before the first request."""
+    """`only` is for the views that `stores` makes: the store that has all paths."""
 
-    log: "LogService"
-    _only: Literal["registers", "log"] | None = None
-    """In a view that `stores` has made, the store that has all paths."""
+    def __init__(
+        self,
+        context: NodeContext,
+        requests: Requests,
+        tiering: Tiering | None,
+        log: "LogService",
+        only: Literal["registers", "log"] | None = None,
+    ) -> None:
+        super().__init__(context, requests, tiering)
+        self.log = log
+        self._only = only
+        self._view = partial(LoggedNode, context, requests, tiering, log)
 
     def is_logged(self, path: str) -> bool:
         return self.log.tier.settings.decides(path) if self._only is None else self._only == "log"
 
     def stores(self) -> Sequence[Node]:
-        registers, logged = copy(self), copy(self)
-        registers._only, logged._only = "registers", "log"
-        return registers, logged
+        return self._view("registers"), self._view("log")
 
     @property
     def log_name(self) -> str:

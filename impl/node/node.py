@@ -7,7 +7,6 @@ from typing import Final
 import msgspec
 
 from impl.client import ARRIVAL
-from impl.environment import Clock, Random
 from impl.errors import ChecksumMismatch, InvalidArgument, NeverWritten, NotReady, Overloaded
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
@@ -21,16 +20,16 @@ from impl.model import (
     present,
     replicated,
 )
+from impl.node import status
 from impl.node.cache.tiering import Lag, Tiering
+from impl.node.context import NodeContext
 from impl.node.coordinator import locks
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister, Listing, Objects
 from impl.node.coordinator.read_leases import ReadLeases
-from impl.node.coordinator.reader import Reader
-from impl.node.coordinator.uploads import BodySource, Uploads, inline, unless_replaced
-from impl.node.load import Load
-from impl.node.status import Member, Status
-from impl.node.topology import Topology
+from impl.node.coordinator.reader import Known, Reader
+from impl.node.parts.uploads import BodySource, Uploads, inline, unless_replaced
+from impl.node.status import Member
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
@@ -38,7 +37,6 @@ from impl.protocol.membership import Membership
 from impl.protocol.read_leases import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.protocol.write_ids import Attempt
-from impl.trace import Tracer
 
 LIST_LIMIT_MAX = 1001
 """A page of a thousand, and one more to see whether there are more."""
@@ -83,32 +81,22 @@ class Requests:
 class Node:
     """The operations of one node. `tiering` is None if it has no archive."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        requests: Requests,
-        tiering: Tiering | None,
-        status: Status,
-        tracer: Tracer,
-        *,
-        clock: Clock,
-        random: Random,
-    ) -> None:
-        self.node_id = topology.node_id
-        self.cluster_id = topology.identity.cluster_id
-        self.incarnation = topology.identity.incarnation
-        self._locate = topology.locate
+    def __init__(self, context: NodeContext, requests: Requests, tiering: Tiering | None) -> None:
+        self.node_id = context.topology.node_id
+        self.cluster_id = context.topology.identity.cluster_id
+        self.incarnation = context.topology.identity.incarnation
+        self._locate = context.topology.locate
         self._coordinator = requests.coordinator
         self._reader = requests.reader
         self._leases = requests.leases
         self._lister = requests.lister
         self._uploads = requests.uploads
         self._tiering = tiering
-        self._status = status
-        self._tracer = tracer
-        self._clock = clock
-        self._random = random
-        self.load = Load(clock)
+        self._context = context
+        self._tracer = context.tracer
+        self._clock = context.clock
+        self._random = context.random
+        self.load = context.load
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """The slot of a path and the nodes that hold it."""
@@ -116,11 +104,11 @@ class Node:
 
     def members(self) -> Sequence[Member]:
         """All nodes of the cluster, including this one."""
-        return self._status.members()
+        return status.members(self._context)
 
     def membership(self) -> Membership:
         """The membership in this node's epoch."""
-        return self._status.epochs.current
+        return self._context.epochs.current
 
     def lag(self) -> Lag | None:
         """This node's backlog for the archive; None without an archive."""
@@ -133,27 +121,27 @@ class Node:
 
     def disks(self) -> Mapping[int, DiskStatus]:
         """The status of each disk of this node, by number."""
-        return self._status.disks()
+        return status.disks(self._context)
 
     def not_ready(self) -> str | None:
         """Why clients should use another node; None if they need not. A draining node still serves requests."""
-        if self._status.is_draining:
+        if self._context.liveness.draining:
             return "draining: an operator wants this node to get no new work"
         if self.node_id in self.membership().nodes("leaving"):
             return "leaving: its slots are moving to other nodes, and then it serves no more"
-        return self._status.wrong_clock() or self._coordinator.not_ready() or self._status.catching_up()
+        return self._context.liveness.clocks.fault() or self._context.not_ready() or status.catching_up(self._context)
 
     def no_quorum(self) -> str | None:
         """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""
-        return self._status.no_quorum()
+        return status.no_quorum(self._context)
 
     def quorum_time(self) -> QuorumTime:
         """The time by the clocks of most nodes, for whatever one wrong clock must not destroy."""
-        return self._status.quorum_time()
+        return self._context.liveness.clocks.quorum_time()
 
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]:
         """The nodes of a replica set, live ones that are not draining first. For routing, never for safety."""
-        return self._status.by_preference(nodes)
+        return self._context.liveness.by_preference(nodes)
 
     async def put(
         self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
@@ -414,9 +402,12 @@ class Node:
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
         if path.startswith(LEASED):
-            return await self._leases.head(path)
+            return await self._leases.head(path, self._read_with_lease)
         with self.load:
             return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
+
+    async def _read_with_lease(self, path: str) -> Known:
+        return await self._reader.known(path, with_lease=self._context.settings.limits.read_leases)
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         """The bytes [start, end) of a body that is not inline; never a byte that does not match its digest."""

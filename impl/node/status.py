@@ -1,19 +1,13 @@
-"""What a node says of itself and of the others: for operators and routing. Only the time matters for safety."""
+"""What a node reports of itself and of the others, for operators and load balancers. Safety never depends on it."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from impl.cluster.epochs import Epochs
-from impl.cluster.liveness import Liveness
-from impl.cluster.peers import Peers
-from impl.config.settings import Settings
 from impl.model import DiskStatus
-from impl.node.membership.addresses import described
-from impl.node.quorums import Quorums
-from impl.protocol.retention import QuorumTime
-from impl.storage.disks import DiskSet
-from impl.storage.reserve import Room
+from impl.node.context import NodeContext
+from impl.node.topology import described
 
 
 class Member(msgspec.Struct, frozen=True):
@@ -25,67 +19,46 @@ class Member(msgspec.Struct, frozen=True):
     incarnation: int | None
 
 
-class Status:
-    """The status of one node. `room` knows which disks are full."""
+def members(context: NodeContext) -> Sequence[Member]:
+    """All nodes of the cluster, including this one."""
+    others = context.peers.statuses()
+    nodes = [described(context.settings, each) for each in context.epochs.current.members if each.state != "removed"]
+    seen = [(node, others.get(node.node_id) or context.liveness.status(node.node_id)) for node in nodes]
+    return [Member(node.node_id, str(node.advertise_addr), of.status, of.incarnation) for node, of in seen]
 
-    def __init__(
-        self,
-        settings: Settings,
-        disks: DiskSet,
-        room: Room,
-        liveness: Liveness,
-        peers: Peers,
-        quorums: Quorums,
-        *,
-        epochs: Epochs,
-        slots_behind: Callable[[], int],
-    ) -> None:
-        self._slots_behind = slots_behind
-        self._settings = settings
-        self.epochs = epochs
-        self._disks = disks
-        self._room = room
-        self._liveness = liveness
-        self._peers = peers
-        self._quorums = quorums
 
-    @property
-    def is_draining(self) -> bool:
-        """Does an operator want this node to get no new work?"""
-        return self._liveness.draining
+def disks(context: NodeContext) -> Mapping[int, DiskStatus]:
+    """The status of each disk of this node, by number."""
+    full = context.room.full
+    return {disk: _of_disk(is_up, disk in full) for disk, is_up in context.store.disks.health.items()}
 
-    def members(self) -> Sequence[Member]:
-        """All nodes of the cluster, including this one."""
-        others = self._peers.statuses()
-        nodes = [described(self._settings, each) for each in self.epochs.current.members if each.state != "removed"]
-        seen = [(node, others.get(node.node_id) or self._liveness.status(node.node_id)) for node in nodes]
-        return [Member(node.node_id, str(node.advertise_addr), of.status, of.incarnation) for node, of in seen]
 
-    def disks(self) -> Mapping[int, DiskStatus]:
-        """The status of each disk of this node, by number."""
-        full = self._room.full
-        return {disk: _of_disk(is_up, disk in full) for disk, is_up in self._disks.health.items()}
+def catching_up(context: NodeContext) -> str | None:
+    """What this node has yet to recover after the loss of a disk. Meanwhile, no other must be stopped."""
+    behind = context.slots_behind()
+    return f"catching up: {behind} slots are being recovered from other nodes" if behind else None
 
-    def catching_up(self) -> str | None:
-        """What this node has yet to recover after the loss of a disk. Meanwhile, no other must be stopped."""
-        behind = self._slots_behind()
-        return f"catching up: {behind} slots are being recovered from other nodes" if behind else None
 
-    def no_quorum(self) -> str | None:
-        """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""
-        return self._quorums.fault()
+def no_quorum(context: NodeContext) -> str | None:
+    """Why this node can serve no slot at all, with the error of each missing node; None if it can serve one.
 
-    def wrong_clock(self) -> str | None:
-        """Why this node accepts no signed request, if its clock is the reason."""
-        return self._liveness.clocks.fault()
+    A node that serves some slots stays in service. In a large cluster, two nodes that are down cost every node the
+    quorum of some slots, and a load balancer would have no node left.
+    """
+    if slots_without_quorum(context) < len(context.topology.groups):
+        return None
+    errors = "; ".join(f"{node}: {error}" for node, error in context.peers.faults().items())
+    return f"{context.topology.node_id} reaches no quorum, so it can serve nothing: {errors}"
 
-    def quorum_time(self) -> QuorumTime:
-        """The time by the clocks of most nodes."""
-        return self._liveness.clocks.quorum_time()
 
-    def by_preference(self, nodes: Sequence[str]) -> Sequence[str]:
-        """The same nodes, live ones that are not draining first."""
-        return self._liveness.by_preference(nodes)
+def slots_without_quorum(context: NodeContext) -> int:
+    """The number of slots of which this node reaches no write quorum."""
+    away = context.peers.faults()
+    return sum(
+        slots
+        for group, slots in Counter(context.topology.groups if away else ()).items()
+        if not group.is_quorum(set(group.nodes).difference(away), lambda side: side.write_quorum)
+    )
 
 
 def _of_disk(is_healthy: bool, is_full: bool) -> DiskStatus:

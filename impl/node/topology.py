@@ -1,12 +1,29 @@
-"""The cluster as one node sees it: who it is, the other nodes, and which of them hold which slot."""
+"""The cluster as one node sees it: who it is, the other nodes, and which of them hold which slot.
 
-from collections.abc import Callable, Iterator, Sequence
+The addresses in a node's own configuration take precedence over those in the membership, so that a node may move.
+"""
+
+import asyncio
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from ipaddress import ip_address
 from itertools import count
+from pathlib import Path
+from typing import Final
 
+import xxhash
+
+from impl.cluster import epochs
 from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
+from impl.config.cluster import NodeSettings
+from impl.config.schema import Address
+from impl.config.settings import Settings
+from impl.environment import Disk
+from impl.errors import ConfigError, InvalidArgument, MembershipConflict, NotReady
 from impl.model import ReplicaSet, slot_of
-from impl.protocol.membership import Membership
+from impl.protocol.membership import Member, Membership
+from impl.storage.layout import replacement
 
 Locate = Callable[[str], tuple[int, ReplicaSet]]
 """path -> its slot, and the slot's replica set."""
@@ -63,3 +80,102 @@ def topology_of(identity: NodeIdentity, epochs: Epochs) -> Topology:
     topology = Topology(identity, epochs.current.present, epochs.current.groups)
     epochs.follow(topology.follow)
     return topology
+
+
+_HOST_NAME: Final = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
+
+
+def described(settings: Settings, member: Member) -> NodeSettings:
+    """A member with its addresses; without disks if the configuration does not have it."""
+    configured = next((node for node in settings.nodes if node.node_id == member.node), None)
+    if configured is not None:
+        return configured
+    address, for_nodes = Address.parse(member.address), Address.parse(member.peer_address or member.address)
+    assert address is not None, f"{member.node} is not in the configuration, so it was added with an address"
+    return NodeSettings(member.node, address, address, member.rack, (), peer_advertise_addr=for_nodes, is_added=True)
+
+
+def addresses(settings: Settings, membership: Membership, nodes: Iterable[str]) -> dict[str, tuple[str, int]]:
+    """The host and port at which to dial each of these nodes, which are members or in the configuration."""
+    known = (*settings.nodes, *(described(settings, member) for member in membership.members))
+    dialled = {node.node_id: node.peer_addr for node in known} | dict(settings.routes)
+    return {node: (dialled[node].host, dialled[node].port) for node in nodes}
+
+
+def check_distinct(settings: Settings, membership: Membership, node: str) -> None:
+    """Raises MembershipConflict if another node has this one's address, unless that node is dead or removed."""
+    address_of = {member.node: described(settings, member).advertise_addr for member in membership.members}
+    for other in membership.serving:
+        if other != node and address_of[other] == address_of[node]:
+            raise MembershipConflict(
+                f"{other} has the address {address_of[node]}; give {node} another, or declare {other} dead"
+            )
+
+
+def check_address(text: str) -> None:
+    """Raises InvalidArgument unless another node could dial this."""
+    address = Address.parse(text)
+    if address is None or not _is_host(address.host):
+        raise InvalidArgument(f"{text[:80]!r} cannot be dialled; give a host and a port, such as 10.0.0.4:8080")
+
+
+def _is_host(host: str) -> bool:
+    try:
+        return not ip_address(host).is_unspecified
+    except ValueError:
+        return _HOST_NAME.fullmatch(host) is not None
+
+
+NAME: Final = "membership"
+CHECKSUM_BYTES: Final = 8
+
+
+class MembershipRecord:
+    """A node's durable copy of its membership: a file with a checksum on each of `disks`, by directory.
+
+    A node enters an epoch at once, and records it soon after; whatever relies on its staying there waits for `keep`.
+    There is no file in epoch 0, whose membership is `first`. Raises ConfigError.
+    """
+
+    def __init__(self, disks: Mapping[Path, Disk], first: Membership) -> None:
+        self._disks = disks
+        found = [_read(directory, disk) or first for directory, disk in disks.items()]
+        self.epochs = Epochs(max(found, key=lambda membership: membership.epoch))
+        self._kept = 0  # the process that wrote the file may have been killed before it was durable
+        self._writing = asyncio.Lock()
+
+    @property
+    def is_kept(self) -> bool:
+        """Would the node be in this epoch after a restart?"""
+        return self._kept == self.epochs.current.epoch
+
+    async def keep(self) -> None:
+        """Return once the current epoch is durable (spec: Keep). Raises NotReady."""
+        async with self._writing:
+            while not self.is_kept:
+                membership = self.epochs.current
+                await asyncio.to_thread(self._write, epochs.encode(membership))
+                self._kept = membership.epoch
+
+    def _write(self, content: bytes) -> None:
+        """One disk is enough: a node that loses it learns the epoch from all others before it votes again."""
+        reasons = []
+        for directory, disk in self._disks.items():
+            try:
+                disk.write_durably(directory / NAME, (xxhash.xxh3_64_digest(content), content))
+            except OSError as error:
+                reasons.append(f"{directory}: {error.strerror}")
+        if len(reasons) == len(self._disks):
+            raise NotReady(f"the membership cannot be written: {'; '.join(reasons)}")
+
+
+def _read(directory: Path, disk: Disk) -> Membership | None:
+    try:
+        content = disk.read(directory / NAME)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise ConfigError(f"{directory / NAME}: cannot be read: {error.strerror}; check disks[].path") from None
+    if xxhash.xxh3_64_digest(content[CHECKSUM_BYTES:]) != content[:CHECKSUM_BYTES]:
+        raise ConfigError(f"{directory / NAME}: has rotted; {replacement(directory)}")
+    return epochs.decode(content[CHECKSUM_BYTES:])

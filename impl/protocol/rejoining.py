@@ -1,7 +1,7 @@
 """What a node with an empty disk may conclude, and how it takes over what the others have. Pure; spec: Rejoin.
 
 Its promises and accepted heads are gone. So it must not vote before it has caught up with enough others, backed by
-their promises, to share a node with each quorum that it was in. `impl/node/startup/rejoiner.py` decides when to ask
+their promises, to share a node with each quorum that it was in. `impl/node/membership/rejoiner.py` decides when to ask
 them. A single register whose row has rotted is recovered in the same way (`impl/node/maintenance/recoverer.py`).
 """
 

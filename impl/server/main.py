@@ -37,7 +37,7 @@ from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
 from impl.node.environment import NodeEnvironment
 from impl.server import logging as logs
-from impl.server.archive_marker import check_archive_marker, write_archive_marker
+from impl.server.archive_marker import ArchiveMarker
 from impl.server.listeners import SocketListeners
 from impl.server.reloading import Reloads
 from impl.server.server import Environment, Server, start_server
@@ -81,14 +81,12 @@ async def serve(
     stop.listen(reloads.request)
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
     _log_anonymous_access(settings, me, log)
-    check_archive_marker(settings, me)
     starting = start_server(config, _environment(config, reloads, stop, http_server), may_migrate=may_migrate)
     server = await _unless(stop.leave, _with_remedy(starting, me, log))
     if server is None:
         return 0
     node, failed = server.runtime.node, server.runtime.failed
     try:
-        write_archive_marker(settings, me)
         gc.freeze()  # these objects live as long as the process: the garbage collector can skip them
         gc.set_threshold(YOUNG_OBJECTS_MAX)
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
@@ -150,7 +148,14 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_s
         reloads=reloads,
         stop=stop,
         host=JobGroup(
-            relay, listeners, workers, reloads, watching_keys, FreedMemory(node.clock), ProcessMetrics(node.clock)
+            ArchiveMarker(settings, config.me),
+            relay,
+            listeners,
+            workers,
+            reloads,
+            watching_keys,
+            FreedMemory(node.clock),
+            ProcessMetrics(node.clock),
         ),
     )
 

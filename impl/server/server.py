@@ -5,6 +5,7 @@ The program (main.py) and the simulator both call it, and differ only in their `
 part gets what it depends on as constructor arguments, and nothing runs until all parts exist.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -51,10 +52,10 @@ from impl.config.schema import Address
 from impl.errors import ConfigError
 from impl.node.cache.importer import no_bucket
 from impl.node.environment import NodeEnvironment
-from impl.node.membership.addresses import addresses
+from impl.node.runtime import NodeRuntime, build_node
 from impl.node.startup.bootstrap import Uninitialised
-from impl.node.startup.running import NodeRuntime
-from impl.node.startup.start import start_node
+from impl.node.startup.opening import open_node
+from impl.node.topology import addresses
 from impl.server.process import NodeProcess
 from impl.server.reloading import Reloads
 from impl.server.services import Services, master_keys
@@ -116,23 +117,25 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
 
     Raises ConfigError, DiskFull.
     """
-    settings, cluster = config.settings, config.agreed.cluster
-    runtime = await start_node(
-        settings, cluster, config.me.node_id, environment.node, environment.listeners.bootstrapping, may_migrate
+    settings, cluster, listeners = config.settings, config.agreed.cluster, environment.listeners
+    server: Server
+
+    async def on_bucket(name: str) -> bool:
+        return await (server.services.buckets.adopt(name) if settings.s3.enabled else no_bucket(name))
+
+    context = await open_node(
+        settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
     )
+    runtime = await build_node(context, on_bucket, lambda: server.services.buckets.uploads.end_leftovers())
     built: Job = runtime
     try:
         server = Server(config, environment, runtime)
         built = server.jobs
-        await environment.listeners.open(server)
-    except BaseException:
+        server.jobs.start()
+        await listeners.open(server)
+    except (Exception, asyncio.CancelledError):
         await built.close()
         raise
-    runtime.serve_buckets(
-        server.services.buckets.adopt if settings.s3.enabled else no_bucket,
-        server.services.buckets.uploads.end_leftovers,
-    )
-    server.jobs.start()
     return server
 
 

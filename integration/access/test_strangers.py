@@ -17,9 +17,9 @@ import pytest
 from impl.api.s3.api import PATTERN
 from impl.api.s3.operations import OPERATIONS
 from impl.config.apis import ConsoleSettings
+from impl.node.tests.rig import SETTINGS
 from impl.server.main import node_environment
 from impl.server.server import Server
-from impl.server.tests.rig import SETTINGS
 from integration.project.test_documents import ROOT
 from integration.support.closed_nodes import ClosedNodes
 from integration.support.cluster import running

@@ -63,8 +63,8 @@ async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucke
     cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
     for key in keys:
         await of.archive.put(settings.key_of(key), key.encode())
-    importer = importer_of(cluster, Tier(of.archive, settings), 7)
-    importer.start(on_bucket)
+    importer = importer_of(cluster, Tier(of.archive, settings), 7, on_bucket)
+    importer.start()
     while not importer.progress.is_done:  # noqa: ASYNC110
         await asyncio.sleep(0.001)
     await importer.close()
@@ -163,8 +163,8 @@ def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) 
         cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
         await of.archive.put(settings.key_of("photos/private"), b"body")
         moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
-        importer = importer_of(cluster, Tier(of.archive, settings), 7)
-        importer.start(is_bucket)
+        importer = importer_of(cluster, Tier(of.archive, settings), 7, is_bucket)
+        importer.start()
         try:
             await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
             assert "photos/private" in str(importer.trouble) and not importer.progress.is_done

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 from impl.cluster import wire
 from impl.cluster.disk_generations import DiskGenerations
@@ -158,6 +159,7 @@ class Answering:
         self.dialled: list[str] = []
         self.known = KnownDouble()
         self.left: list[tuple[str, int]] = []
+        self.handlers = Mock(on_fence_disk=lambda node, cause, slots: "")
         self.port = 0
         self.incarnation = 1
         self._listening: asyncio.Server
@@ -166,7 +168,7 @@ class Answering:
     async def start(self) -> None:
         endpoint = endpoint_of(NodeIdentity("n2", self.incarnation, CLUSTER), ("n1",), self.known)
         self.counters = endpoint.counters
-        self.server = PeerServer(endpoint, self, self.registers, self.parts)
+        self.server = PeerServer(endpoint, self, self.registers, self.parts, self.handlers)
         loop = asyncio.get_running_loop()
         self._listening = await loop.create_server(lambda: Front(self.server), "127.0.0.1", self.port)
         self.port = self._listening.sockets[0].getsockname()[1]

@@ -95,7 +95,7 @@ def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
                 introduced.append((node, cause, slots))
                 return "n2.1.9"
 
-            answering.server.on_fence_disk = on_fence_disk
+            answering.handlers.on_fence_disk = on_fence_disk
             assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9"
             answering.left.clear()
             assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", "to meet again does no harm"

@@ -34,7 +34,7 @@ def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> No
     clock = ByHand()
     own, other = of("n1", clock), of("n2", clock)
     news = []
-    own.on_news = lambda: news.append(own.pulse())
+    own.subscribe(lambda: news.append(own.pulse()))
     other.receive(own.pulse())
     assert other.first_live(("n3", "n1", "n2")) == "n1" == own.first_live(("n3", "n1", "n2"))
     own.draining = own.draining = True
@@ -50,9 +50,8 @@ def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> No
 
 def test_a_node_with_a_failed_disk_leaves_background_work_to_others_unless_they_drain() -> None:
     clock = ByHand()
-    own, other = of("n1", clock), of("n2", clock)
+    own, other = Liveness(Hello("n1", 1), NAMES[1:], clock, has_failed_disk=lambda: True), of("n2", clock)
     other.receive(own.pulse())
-    own.has_failed_disk = lambda: True
     own.tick()
     other.receive(own.pulse())
     own.receive(other.pulse())
@@ -65,7 +64,7 @@ def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
     clock = ByHand()
     own, other = of("n1", clock), of("n2", clock)
     news = []
-    own.on_news = lambda: news.append(own.pulse())
+    own.subscribe(lambda: news.append(own.pulse()))
     other.receive(own.pulse())
     clock.now_s += UNREACHED_S
     assert [probe.node for probe in other.tick()] == [], "there is nobody else to ask"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.cluster.marks import RISE_EVERY_S, Marks, old_copies
+from impl.cluster.marks import RISE_EVERY_S, Marks, WatermarkPacer, old_copies
 from impl.environment import RealClock
 from impl.model import ReplicaSet
 from impl.protocol.rejoining import may_count
@@ -35,7 +35,7 @@ class Clock(RealClock):
 
 
 def marks_of(node: str, others: tuple[str, ...], kept: Kept | None = None) -> Marks:
-    return Marks(node, others, kept or Kept(), Clock())
+    return Marks(node, others, kept or Kept(), lambda nodes: True, lambda disks: None)
 
 
 def test_marks_spread_from_one_node_through_another_to_a_third() -> None:
@@ -64,23 +64,23 @@ def test_a_disk_is_an_old_copy_exactly_if_another_node_has_seen_a_higher_mark() 
 
 def test_no_mark_rises_before_enough_other_nodes_could_have_reported_an_old_copy() -> None:
     group = ReplicaSet(("n1", "n2", "n3"), 2)
-    marks = Marks("n1", ("n2", "n3"), Kept(), Clock(), lambda nodes: may_count([group], "n1", nodes))
     found: list[object] = []
-    marks.on_old_copies = found.append
-    assert not marks.is_due(1)
+    marks = Marks("n1", ("n2", "n3"), Kept(), lambda nodes: may_count([group], "n1", nodes), found.append)
+    pacer = WatermarkPacer(marks, Clock(), lambda: None)
+    assert not pacer.is_due(1)
     marks.merge("n2", {"n1/1": 6})
-    assert (found, marks.is_due(1), marks.is_confirmed) == ([{1}], False, False)
+    assert (found, pacer.is_due(1), marks.is_confirmed) == ([{1}], False, False)
     marks.merge("n3", {"n1/1": 5})
-    assert (len(found), marks.is_due(1), marks.is_confirmed) == (1, True, True)
+    assert (len(found), pacer.is_due(1), marks.is_confirmed) == (1, True, True)
 
 
 def test_a_mark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
     clock, reported = Clock(), []
-    marks = Marks("n1", ("n2",), Kept(), clock)
-    marks.on_risen = lambda: reported.append(marks.all())
+    marks = marks_of("n1", ("n2",))
+    pacer = WatermarkPacer(marks, clock, lambda: reported.append(marks.all()))
     clock.now_s = 1.0
-    marks.has_risen(1)
+    pacer.has_risen(1)
     assert reported == [{"n1/1": 5, "n1/2": 7}]
-    assert (marks.is_due(1), marks.is_due(2)) == (False, True)
+    assert (pacer.is_due(1), pacer.is_due(2)) == (False, True)
     clock.now_s += RISE_EVERY_S
-    assert marks.is_due(1)
+    assert pacer.is_due(1)

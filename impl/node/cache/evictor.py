@@ -24,21 +24,17 @@ from typing import Final
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job, every
 from impl.errors import ArchiveError
 from impl.model import UPLOAD_PARTS_START, Head, Register
+from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.maintenance.garbage_collector import of_uploads
-from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.tiering import evict_after_ms, may_evict
-from impl.storage.parts import PartStore
-from impl.storage.store import Store
 from impl.storage.uses import Part
-from impl.trace import Tracer
 
 EVERY_S: Final = 1.0
 REST_FACTOR: Final = 10
@@ -75,32 +71,23 @@ class _Candidate(msgspec.Struct):
         return self.may_go and (self.is_cache or bool(self.paths))
 
 
-class Evictor(Collector):
+class Evictor(Job):
     """Evicts parts on one node once they exceed `above_bytes`."""
 
     def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        parts: PartStore,
-        lister: Lister,
-        tracer: Tracer,
-        *,
-        clock: Clock,
-        above_bytes: int,
-        is_held: Callable[[str, Head], Awaitable[bool]],
+        self, context: NodeContext, lister: Lister, *, above_bytes: int, is_held: Callable[[str, Head], Awaitable[bool]]
     ) -> None:
-        self._topology = topology
+        self._topology = context.topology
         self._lister = lister
-        self._locate = topology.locate
-        self._slots = topology.stored_slots  # parts of slots that have moved away take room until they are collected
+        self._locate = context.topology.locate
+        self._slots = context.topology.stored_slots  # parts of slots that have moved away take space until collected
         self._above_bytes = above_bytes
         self._is_held = is_held
         self._reported = ""
-        self._store = store
-        self._parts = parts
-        self._tracer = tracer
-        self._clock = clock
+        self._store = context.store
+        self._parts = context.parts
+        self._tracer = context.tracer
+        self._clock = context.clock
         self._measured_at: tuple[int, int] | None = None
         self._size_bytes = 0
         self._rests_until_s = 0.0
@@ -109,6 +96,7 @@ class Evictor(Collector):
         self._evicted_bytes = 0
         self.looks_for_transitioned = False
         """Set it to have the next look evict what lifecycle rules have transitioned."""
+        self.tasks = (BackgroundTask("evicting", self.look_if_stored, every(context.clock, EVERY_S), waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the evictor, for Prometheus."""

@@ -27,9 +27,8 @@ from impl.errors import (
     RangeNotSatisfiable,
 )
 from impl.model import ARCHIVED_ETAG, PART_BYTES, SYSTEM_START, Head, PartRef
-from impl.node.cache.reach import Reach
-from impl.node.cache.tier import Tier
-from impl.node.coordinator.uploads import Source
+from impl.node.cache.tier import Reach, Tier
+from impl.node.parts.uploads import Source
 from impl.storage.parts import PartStore, sha256
 from impl.storage.queries import Queries
 

@@ -6,23 +6,22 @@ can continue. Until the import is done, a path that is not found is looked up in
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Protocol
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 import msgspec
 import structlog
 
 from impl.archive import encrypted, labels
 from impl.archive.interface import Archived, Listed
-from impl.background import BackgroundTask
+from impl.background import BackgroundTask, Job
 from impl.config.tiers import ScanSettings
-from impl.environment import Clock
 from impl.errors import AmberioError, NotInArchive
 from impl.model import SYSTEM_START, Head, PathError, normalise_path
 from impl.node.cache.tier import Tier
+from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
-from impl.node.topology import Topology
 from impl.protocol.change import Change, Condition
 
 PROGRESS_PATH: Final = SYSTEM_START + "import"
@@ -56,65 +55,52 @@ class Progress(msgspec.Struct, frozen=True):
     named: tuple[LeftOut, ...] = ()
 
 
-class Liveness(Protocol):
-    def first_live(self, nodes: Sequence[str]) -> str | None: ...
-
-
 OnBucket = Callable[[str], Awaitable[bool]]
+"""Called with the first segment of a path before anything below it is imported. Returns whether that names a bucket,
+which exists from then on; if so, the rest may be any key that S3 allows."""
 
 
 async def no_bucket(name: str) -> bool:
-    """Default callback: no buckets are created yet, but they may be later, so their objects are imported."""
+    """Without S3: no buckets are created yet, but they may be later, so their objects are imported."""
     return True
 
 
-class Importer:
+class Importer(Job):
     """The import, as one node runs it or waits for it."""
 
     def __init__(
         self,
-        topology: Topology,
+        context: NodeContext,
         tier: Tier,
         reader: Reader,
         coordinator: Coordinator,
         *,
         scan: ScanSettings,
-        liveness: Liveness,
-        clock: Clock,
-        reserved: tuple[str, ...] = (),
+        on_bucket: OnBucket,
     ) -> None:
-        """Keys with a `reserved` prefix are not objects, but the log tier's own files."""
-        self._reserved = reserved
-        self._node_id = topology.node_id
-        self._locate = topology.locate
+        log_tier = context.settings.log
+        self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
         self._settings = tier.settings
         self._scan = scan
         self._archive = tier.archive
         self._reader = reader
         self._coordinator = coordinator
-        self._liveness = liveness
-        self._clock = clock
+        self._liveness = context.liveness
+        self._clock = context.clock
         self._limit = asyncio.Semaphore(AT_ONCE)
-        self.task = BackgroundTask("import", self._look, self._rest, waits_first=False)
         self._buckets: dict[str, bool] = {}
         self.progress = Progress(is_done=not scan.enabled)
         self.trouble: str | None = None
         """Why the last attempt of this node to import a page failed."""
-        self._on_bucket: OnBucket = no_bucket
-
-    def start(self, on_bucket: OnBucket) -> None:
-        """Start importing, or waiting until another node has done it.
-
-        `on_bucket` is called with the first segment of a path before anything below it is imported. It returns whether
-        that names a bucket, which exists from then on; if so, the rest may be any key that S3 allows.
-        """
         self._on_bucket = on_bucket
-        if not self.progress.is_done:
-            self.task.start()
+        self.tasks = (BackgroundTask("import", self._look, self._rest, waits_first=False),)
 
-    async def close(self) -> None:
-        """Stop; the import resumes from the last page."""
-        await self.task.close()
+    def start(self) -> None:
+        """Start importing, or waiting until another node has done it. The import resumes from the last page."""
+        if not self.progress.is_done:
+            super().start()
 
     async def look_for(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet. Raises what Archive does."""

@@ -13,9 +13,6 @@ from typing import Final
 
 import structlog
 
-from impl.cluster.liveness import Liveness
-from impl.cluster.peers import Peers
-from impl.environment import Clock
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
@@ -35,10 +32,9 @@ from impl.errors import (
 from impl.model import Quarantine
 from impl.node.cache.shipper import Shipped, Shipper
 from impl.node.cache.tier import Tier
-from impl.node.topology import Topology
+from impl.node.context import NodeContext
 from impl.protocol.messages import Refused
 from impl.protocol.tiering import on_quarantine
-from impl.storage.store import Store
 
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
 """Errors of this cluster that prevent a shipment; the archive is not at fault."""
@@ -58,26 +54,16 @@ log = structlog.get_logger(__name__)
 class Refusals:
     """Decides what one node sets aside, and retries or drops it."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        tier: Tier,
-        store: Store,
-        shipper: Shipper,
-        peers: Peers,
-        *,
-        liveness: Liveness,
-        clock: Clock,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
+    def __init__(self, context: NodeContext, tier: Tier, shipper: Shipper) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
         self._settings = tier.settings
         self._archive = tier.archive
-        self._store = store
+        self._store = context.store
         self._shipper = shipper
-        self._peers = peers
-        self._liveness = liveness
-        self._clock = clock
+        self._peers = context.peers
+        self._liveness = context.liveness
+        self._clock = context.clock
         self._failures: dict[str, int] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:

@@ -15,23 +15,19 @@ import msgspec
 import structlog
 
 from impl.archive import encrypted, labels
-from impl.cluster.peers import Peers
 from impl.config.tiers import no_key
-from impl.environment import Clock
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
 from impl.model import Head, present
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.tier import Tier
+from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import Known, Reader
-from impl.node.coordinator.uploads import Uploads
-from impl.node.topology import Topology
+from impl.node.parts.uploads import Uploads
 from impl.protocol import events
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_finalize, on_invalidate, way_of
-from impl.storage.registers import Registers
 from impl.storage.steps import Committed
-from impl.trace import Tracer
 
 LOOKS_MAX: Final = 8
 """How often one shipment looks at the archive, if others write there at the same time."""
@@ -63,31 +59,19 @@ class Looked(msgspec.Struct, frozen=True):
 class Shipper:
     """Ships for one node, one shipment at a time for each path."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        tier: Tier,
-        registers: Registers,
-        reader: Reader,
-        uploads: Uploads,
-        fetcher: Fetcher,
-        *,
-        peers: Peers,
-        tracer: Tracer,
-        clock: Clock,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
-        self._cluster_id = topology.identity.cluster_id
+    def __init__(self, context: NodeContext, tier: Tier, reader: Reader, uploads: Uploads, fetcher: Fetcher) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._cluster_id = context.topology.identity.cluster_id
         self._settings = tier.settings
         self._archive = tier.archive
-        self._registers = registers
-        self._peers = peers
+        self._registers = context.store.registers
+        self._peers = context.peers
         self._reader = reader
         self._uploads = uploads
         self._fetcher = fetcher
-        self._tracer = tracer
-        self._clock = clock
+        self._tracer = context.tracer
+        self._clock = context.clock
         self._queues = AttemptQueues()
         self.objects = 0
         self.size_bytes = 0

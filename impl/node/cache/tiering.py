@@ -4,18 +4,16 @@ A node without an archive has none of this.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Final
 
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import encrypted
-from impl.background import BackgroundTask
+from impl.background import BackgroundTask, Job, every
 from impl.config.tiers import Mode, no_key
 from impl.errors import (
     AmberioError,
@@ -35,18 +33,17 @@ from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.evictor import Evictor
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, LeftOut
-from impl.node.cache.reach import Reach
 from impl.node.cache.refusals import Refusals
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import Tier
+from impl.node.cache.tier import PROBE_EVERY_S, Reach
 from impl.node.cache.write_back import WriteBackScheduler
+from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Known
-from impl.node.coordinator.uploads import Source
-from impl.node.topology import Locate
+from impl.node.parts.uploads import Source
+from impl.node.replica.records import Records
 from impl.protocol.change import Change
-from impl.storage.parts import PartStore
-from impl.storage.queries import Queries
 
 THROUGH_S: Final = 30.0
 """How long a client waits for the archive."""
@@ -92,59 +89,46 @@ class Indexed(msgspec.Struct, frozen=True):
     here: frozenset[str]
 
 
-@dataclass(frozen=True)
-class Exchange:
-    """What moves objects between this node and the archive; `tasks` are those of its parts that run by themselves."""
-
-    shipper: Shipper
-    write_back: WriteBackScheduler
-    refusals: Refusals
-    reach: Reach
-    fetcher: Fetcher
-    evictor: Evictor
-    importer: Importer
-    tasks: Sequence[BackgroundTask]
-
-
-class Tiering(Collector):
+class Tiering(Job):
     """The archive's part in the requests of one node."""
 
-    def __init__(self, tier: Tier, exchange: Exchange, queries: Queries, parts: PartStore, locate: Locate) -> None:
-        self._settings = tier.settings
+    def __init__(
+        self, context: NodeContext, reach: Reach, fetcher: Fetcher, shipper: Shipper, importer: Importer, lister: Lister
+    ) -> None:
+        tier, settings, clock = reach.tier, reach.tier.settings, context.clock
+        self._settings = settings
         self._archive = tier.archive
-        self._shipper = exchange.shipper
-        self._write_back = exchange.write_back
-        self.refusals = exchange.refusals
-        self._reach = exchange.reach
-        self._fetcher = exchange.fetcher
-        self._evictor = exchange.evictor
-        self.tasks = exchange.tasks
-        self.importer = exchange.importer
-        self._queries = queries
-        self._parts = parts
-        self._locate = locate
+        self._shipper = shipper
+        self._reach = reach
+        self._fetcher = fetcher
+        self.importer = importer
+        self.refusals = refusals = Refusals(context, tier, shipper)
+        self._write_back = write_back = WriteBackScheduler(
+            context, settings, shipper, refusals, Records(context), reach=reach
+        )
+        self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=shipper.is_held)
+        self._queries = context.store.queries
+        self._parts = context.parts
+        self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
-
-    @property
-    def collectors(self) -> tuple[Collector, ...]:
-        """The metrics of tiering and of the archive client."""
-        of_archive = getattr(self._archive, "metrics", None)
-        return (self, self._fetcher, self._evictor, *((of_archive,) if of_archive is not None else ()))
+        self.tasks = (
+            BackgroundTask("shipping", write_back.ship_due, write_back.until_more, waits_first=False),
+            BackgroundTask("reaching the archive", reach.look, every(clock, PROBE_EVERY_S), waits_first=False),
+            BackgroundTask("refused", refusals.retry_due, every(clock, settings.refused_again_s), waits_first=True),
+            BackgroundTask(
+                "finalizing", write_back.finalize_due, every(clock, write_back.finalize_every_s), waits_first=True
+            ),
+            *(self._evictor.tasks if self.evicts else ()),
+        )
 
     def ships(self) -> int:
         """Shipments in progress."""
         return self._write_back.ships
 
-    def start(self) -> None:
-        """Start shipping, settling and evicting in the background."""
-        for task in self.tasks:
-            task.start()
-
     async def close(self) -> None:
         """Stop the background tasks, and close the archive."""
         await self.importer.close()
-        for task in self.tasks:
-            await task.close()
+        await super().close()
         await self._write_back.close()
         for waiting in self._waiting:
             waiting.cancel()
@@ -355,3 +339,5 @@ class Tiering(Collector):
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
         yield metrics.FINALIZED.of(self._write_back.finalized)
         yield metrics.INVALIDATED.of(self._write_back.doubted)
+        for each in filter(None, (self._fetcher, self._evictor, getattr(self._archive, "metrics", None))):
+            yield from each.collect()

@@ -15,16 +15,13 @@ from typing import Final, NamedTuple, Protocol
 import structlog
 
 from impl.config.tiers import ArchiveSettings
-from impl.environment import Clock
 from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
 from impl.model import NOTHING_AFTER, Unshipped
-from impl.node.cache.reach import Reach
 from impl.node.cache.refusals import Refusals
 from impl.node.cache.shipper import Shipper
-from impl.node.in_use import Places
+from impl.node.cache.tier import Reach
+from impl.node.context import NodeContext
 from impl.node.replica.records import Records
-from impl.node.topology import Topology
-from impl.storage.store import Store
 
 PAGE_MAX: Final = 256
 POLL_S: Final = 1.0
@@ -62,31 +59,40 @@ class _Again(NamedTuple):
     wait_s: float
 
 
+class Places(asyncio.Semaphore):
+    """A semaphore that knows how many of its places are taken."""
+
+    def __init__(self, count: int) -> None:
+        super().__init__(count)
+        self._count = count
+
+    @property
+    def taken(self) -> int:
+        return self._count - self._value
+
+
 class WriteBackScheduler:
     """Ships and settles for one node."""
 
     def __init__(
         self,
-        topology: Topology,
+        context: NodeContext,
         settings: ArchiveSettings,
-        store: Store,
         shipper: Shipper,
         refusals: Refusals,
         records: Records,
         *,
         reach: Reach,
-        liveness: Liveness,
-        clock: Clock,
     ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
         self._settings = settings
-        self._store = store
+        self._store = context.store
         self._shipper = shipper
         self._refusals = refusals
         self._reach = reach
-        self._liveness = liveness
-        self._clock = clock
+        self._liveness = context.liveness
+        self._clock = context.clock
         self._records = records
         self._limit = Places(settings.ship_concurrency)
         self._shipping: dict[str, asyncio.Task[None]] = {}
@@ -100,8 +106,8 @@ class WriteBackScheduler:
         self._paused_until_s = 0.0
         self._oldest_ms: int | None = None
         # when the queue was last empty, by a monotonic clock; entries of an earlier process may have waited longer
-        self._waiting_since_s = clock.monotonic_s()
-        self._is_left_over = store.registers.backlog.registers > 0
+        self._waiting_since_s = context.clock.monotonic_s()
+        self._is_left_over = context.store.registers.backlog.registers > 0
         self.failures = 0
         self.finalized = 0
         self.doubted = 0

@@ -10,18 +10,14 @@ from typing import TypeVar
 
 import msgspec
 
-from impl.cluster.peers import Peers
-from impl.environment import Clock, Random
 from impl.errors import AmberioError, ChecksumMismatch, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
 from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
+from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases
 from impl.node.coordinator.deciding import Deciding
-from impl.node.coordinator.rounds import Rounds
-from impl.node.limits import Timing
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
-from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.acceptor import known, on_claim
 from impl.protocol.change import READ, Change, Result, apply, described
@@ -41,8 +37,6 @@ from impl.protocol.proposer import (
 )
 from impl.protocol.rejoining import enough_others, is_sole_receiver, on_recover, on_rejoin
 from impl.protocol.write_ids import check_attempt
-from impl.storage.registers import Registers
-from impl.trace import Tracer
 
 Came = TypeVar("Came")
 
@@ -92,49 +86,40 @@ class Coordinator:
 
     def __init__(
         self,
-        topology: Topology,
-        registers: Registers,
+        context: NodeContext,
         replica: Replica,
         pinning: PartPinning,
-        rounds: Rounds,
-        peers: Peers,
         *,
-        tracer: Tracer,
-        clock: Clock,
-        random: Random,
-        timing: Timing,
+        check_unfinished: Callable[[], Awaitable[None]],
+        on_deleted: Callable[[str, Ballot], None],
     ) -> None:
-        self._node_id = topology.node_id
-        self._topology = topology
-        self._locate = topology.locate
-        self._registers = registers
+        """`check_unfinished` raises NotReady if a move may have finished. `on_deleted` gets each chosen deletion."""
+        self._context = context
+        self._node_id = context.topology.node_id
+        self._topology = context.topology
+        self._locate = context.topology.locate
+        self._registers = context.store.registers
         self._replica = replica
         self._pinning = pinning
-        self._peers = peers
-        self._tracer = tracer
-        self._rounds = rounds
-        self._clock = clock
-        self._random = random
-        self._timing = timing
+        self._peers = context.peers
+        self._tracer = context.tracer
+        self._rounds = context.rounds
+        self._clock = context.clock
+        self._random = context.random
+        self._timing = context.timing
         self._queues = AttemptQueues()
         self.metrics = AttemptMetrics(self._queues)
-        self._leases = Leases()
-        self._reply_epoch = 0
-        self.not_ready: Callable[[], str | None] = lambda: None
-        self.knows_its_claims: Callable[[], bool] = lambda: True
-        self.drop_lost: Callable[[str], Awaitable[None]]
-        self.check_unfinished: Callable[[], Awaitable[None]]
-        self.on_deleted: Callable[[str, Ballot], None] = lambda path, ballot: None
+        self._leases_of = (context.fence.epoch, Leases())
+        self._fence = context.fence
+        self._check_unfinished = check_unfinished
+        self._on_deleted = on_deleted
 
     @property
-    def reply_epoch(self) -> int:
-        """Replies count only while this is what it was when they were asked for."""
-        return self._reply_epoch
-
-    def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
-        self._reply_epoch += 1
-        self._leases = Leases()
+    def _leases(self) -> Leases:
+        """The promises held for the fast path. They are replies, too, so a fence voids them."""
+        if self._leases_of[0] != self._fence.epoch:
+            self._leases_of = (self._fence.epoch, Leases())
+        return self._leases_of[1]
 
     async def run(self, path: str, change: Change) -> Chosen:
         """Retry until a quorum has chosen, or the deadline has passed.
@@ -143,7 +128,7 @@ class Coordinator:
         refused for lack of space, Overloaded if too many requests wait for this path, NotReady while this node must not
         coordinate.
         """
-        reason = self.not_ready()
+        reason = self._context.not_ready()
         if reason is not None:
             raise NotReady(reason)
         slot, group = self._locate(path)
@@ -164,9 +149,6 @@ class Coordinator:
         Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, ChecksumMismatch if no other has a
         replica.
         """
-        if self._topology.is_foreign(path):
-            await self.drop_lost(path)
-            return False
         return await self._in_turn(path, self._rejoin)
 
     async def receive(self, path: str) -> Head | None:
@@ -183,7 +165,7 @@ class Coordinator:
             self._queues.give_back(path)
 
     async def _receive(self, operation: _Operation) -> Head | None:
-        path, operation.reply_epoch = operation.path, self._reply_epoch
+        path, operation.reply_epoch = operation.path, self._fence.epoch
         self._leases.take(path)
         ballot = await self._rounds.fresh(max(operation.highest, (await self._registers.read(path)).promised))
         states = await self._prepare(operation, ballot)
@@ -211,11 +193,11 @@ class Coordinator:
                 return False
         except RegisterLost as lost:
             above = max(above, Ballot(lost.promised_round, self._node_id))
-        operation.reply_epoch = self._reply_epoch
+        operation.reply_epoch = self._fence.epoch
         ballot = await self._rounds.fresh(above)
         others = tuple(node for node in group.nodes if node != self._node_id)
         if is_sole_receiver(group, self._node_id):
-            await self.check_unfinished()
+            await self._check_unfinished()
         if others:
             states = await self._prepare(operation, ballot, is_lost=True)
         elif operation.change.operation == "read":
@@ -256,7 +238,7 @@ class Coordinator:
             backoff_s = min(2 * backoff_s, self._timing.backoff_most_s)
 
     async def _attempt(self, operation: _Operation) -> Chosen:
-        operation.reply_epoch = self._reply_epoch
+        operation.reply_epoch = self._fence.epoch
         try:
             # the read also traces the register as this incarnation found it, before any other event of ours
             own = await self._registers.read(operation.path)
@@ -266,7 +248,7 @@ class Coordinator:
         lease = self._leases.take(operation.path)
         if lease is not None and still_holds(lease, own):
             return await self._propose(operation, lease.ballot, dict(lease.states))
-        if self.knows_its_claims() and may_claim(self._node_id, operation.group, own):
+        if self._context.knows_its_claims() and may_claim(self._node_id, operation.group, own):
             claimed = await self._claim(operation)
             if claimed is not None:
                 return claimed
@@ -350,7 +332,7 @@ class Coordinator:
         if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
             self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
         if head is None or head.deleted:
-            self.on_deleted(operation.path, proposal.ballot)
+            self._on_deleted(operation.path, proposal.ballot)
         outcome = proposal.result.outcome
         if outcome == "replayed" and operation.sent_at_generation is not None:
             outcome = "applied"
@@ -383,7 +365,7 @@ class Coordinator:
         )
 
     def _check_reply_epoch(self, operation: _Operation) -> None:
-        if operation.reply_epoch != self._reply_epoch:
+        if operation.reply_epoch != self._fence.epoch:
             raise _Lost(NO_BALLOT)
 
     def _check_epoch(self, operation: _Operation) -> None:

@@ -25,20 +25,16 @@ from typing import Final
 import msgspec
 
 from impl.cluster import wire
-from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NoQuorum
 from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
+from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
-from impl.node.limits import Timing
 from impl.node.replica.replica import refuse_if_behind, respond_to_scan
-from impl.node.topology import Topology
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
 from impl.storage.cache import content_bytes
 from impl.storage.listing import summaries, unpacked
-from impl.storage.queries import Queries
 from impl.summary import Summary, summary_of
-from impl.trace import Tracer
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
 """Above all system paths, and below all other paths that are above one of them."""
@@ -109,25 +105,16 @@ class _Response(msgspec.Struct, frozen=True):
 class Lister:
     """Lists paths and their heads for one node."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        queries: Queries,
-        reader: Reader,
-        peers: Peers,
-        tracer: Tracer,
-        *,
-        timing: Timing,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._topology = topology
-        self._locate = topology.locate
-        self._queries = queries
-        self._peers = peers
-        self._tracer = tracer
+    def __init__(self, context: NodeContext, reader: Reader) -> None:
+        self._node_id = context.topology.node_id
+        self._topology = context.topology
+        self._locate = context.topology.locate
+        self._queries = context.store.queries
+        self._peers = context.peers
+        self._tracer = context.tracer
         self._reader = reader
-        self._timing = timing
-        self._reply_epoch = 0
+        self._timing = context.timing
+        self._fence = context.fence
         self.follow()
 
     def follow(self) -> None:
@@ -146,10 +133,6 @@ class Lister:
         held = Counter(node for group in topology.groups for node in group.nodes)
         self._shares = {node: held[node] / len(topology.groups) for node in self._nodes}
 
-    def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
-        self._reply_epoch += 1
-
     async def page(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
     ) -> Listing:
@@ -164,9 +147,9 @@ class Lister:
         """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
         may_be_alike = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
         scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
-        epoch = self._reply_epoch
+        epoch = self._fence.epoch
         pages = await self._scan(scan, by_share=True)
-        items = self._packed_alike(pages) if may_be_alike and epoch == self._reply_epoch else None
+        items = self._packed_alike(pages) if may_be_alike and epoch == self._fence.epoch else None
         if items is None:
             return summarised(await self._merge(scan, (epoch, pages)))
         scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
@@ -190,7 +173,7 @@ class Lister:
         scan_limit, begin = limit + 1, after
         while True:
             scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
-            epoch, pages = first or (self._reply_epoch, await self._scan(scan, by_share=after == begin))
+            epoch, pages = first or (self._fence.epoch, await self._scan(scan, by_share=after == begin))
             responses, first = {node: self._answer(node, page) for node, page in pages.items()}, None
             merged = tuple(response.event for response in responses.values() if response.event)
             scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
@@ -208,7 +191,7 @@ class Lister:
             if not prefix:
                 paths = [path for path in paths if not path.startswith(SYSTEM_START)]
             settled = await self._settle(paths, responses)
-            if epoch != self._reply_epoch:
+            if epoch != self._fence.epoch:
                 continue
             scans += merged
             for path, head in settled:

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from impl.background import Job
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Head
@@ -23,6 +24,10 @@ HELD_MAX: Final = 1024
 """The most leases at a time; each may hold an inline body."""
 
 
+LeaseReader = Callable[[str], Awaitable[Known]]
+"""A quorum read that asks for a lease."""
+
+
 class _Lease(msgspec.Struct):
     """The result of a read, and the wall clock from before it."""
 
@@ -31,25 +36,24 @@ class _Lease(msgspec.Struct):
     is_renewed: bool = False
 
 
-class ReadLeases:
-    """The leases that this node holds. `read` is a quorum read that asks for one."""
+class ReadLeases(Job):
+    """The leases that this node holds."""
 
-    def __init__(self, read: Callable[[str], Awaitable[Known]], clock: Clock) -> None:
-        self._read = read
+    def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._held: OrderedDict[str, _Lease] = OrderedDict()
         # reads in progress that may still become leases, each with its path
         self._asking: dict[object, str] = {}
         self._renewals: dict[asyncio.Task[None], None] = {}
 
-    async def head(self, path: str) -> Head | None:
+    async def head(self, path: str, reader: LeaseReader) -> Head | None:
         """The head of a path; mostly the same object while it does not change. Raises NoQuorum."""
         lease = self._held.get(path)
         if lease is None or (age_s := self._age_s(lease)) >= LEASE_S:
-            return await self._ask(path)
+            return await self._ask(path, reader)
         if age_s >= RENEW_AFTER_S and not lease.is_renewed:
             lease.is_renewed = True
-            task = asyncio.get_running_loop().create_task(self._renew(path))
+            task = asyncio.get_running_loop().create_task(self._renew(path, reader))
             self._renewals[task] = None
             task.add_done_callback(self._renewals.pop)
         return lease.known.head
@@ -69,11 +73,11 @@ class ReadLeases:
         """By the clock that has advanced more: the monotonic one stands still while a machine is suspended."""
         return max(self._clock.monotonic_s() - lease.known.began_s, (self._clock.now_ms() - lease.began_ms) / 1000)
 
-    async def _ask(self, path: str) -> Head | None:
+    async def _ask(self, path: str, reader: LeaseReader) -> Head | None:
         read, began_ms = object(), self._clock.now_ms()
         self._asking[read] = path
         try:
-            known = await self._read(path)
+            known = await reader(path)
         finally:
             is_recalled = self._asking.pop(read, None) is None
         if known.is_granted and not is_recalled:
@@ -88,6 +92,6 @@ class ReadLeases:
         if len(self._held) > HELD_MAX:
             self._held.popitem(last=False)
 
-    async def _renew(self, path: str) -> None:
+    async def _renew(self, path: str, reader: LeaseReader) -> None:
         with contextlib.suppress(AmberioError):  # the lease runs out, and the next request gets the error
-            await self._ask(path)
+            await self._ask(path, reader)

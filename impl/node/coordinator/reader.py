@@ -9,25 +9,24 @@ from typing import Final
 
 import msgspec
 
-from impl.cluster.peers import Peers
-from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Ballot, Head, ReplicaSet, present
+from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.deciding import Deciding
-from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
-from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.acceptor import known
 from impl.protocol.change import READ
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.proposer import ReadTally, read_tally
-from impl.trace import Tracer
 
 AGAIN_S: Final = (0.005, 0.02)
 """The delays before asking again if replicas disagree. Mostly a write is still on its way to one of them, and arrives.
 A full round would stop it, and force its coordinator to start again."""
+
+OnBehind = Callable[[str, str, str, Ballot], None]
+"""Takes a stale replica, the path, a replica that has the chosen head, and its ballot."""
 
 
 class Known(msgspec.Struct, frozen=True):
@@ -47,32 +46,18 @@ class Known(msgspec.Struct, frozen=True):
 class Reader:
     """Reads the heads of paths, linearizably."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        replica: Replica,
-        coordinator: Coordinator,
-        peers: Peers,
-        tracer: Tracer,
-        *,
-        clock: Clock,
-        timing: Timing,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
-        self._reads = topology.read_ids("r")
+    def __init__(self, context: NodeContext, replica: Replica, coordinator: Coordinator, on_behind: OnBehind) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("r")
         self._replica = replica
-        self._peers = peers
-        self._tracer = tracer
+        self._peers = context.peers
+        self._tracer = context.tracer
         self._coordinator = coordinator
-        self._clock = clock
-        self._timing = timing
-        self._reply_epoch = 0
-        self.on_behind: Callable[[str, str, str, Ballot], None] = lambda node, path, source, chosen: None
-
-    def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
-        self._reply_epoch += 1
+        self._clock = context.clock
+        self._timing = context.timing
+        self._fence = context.fence
+        self._on_behind = on_behind
 
     async def head(self, path: str) -> Head | None:
         """The head of a path; None if it was never written, or its deletion is forgotten. Raises NoQuorum."""
@@ -114,7 +99,7 @@ class Reader:
 
         If a node lost its disk meanwhile, its vote may be among those counted, and gone: the tally is empty then.
         """
-        epoch = self._reply_epoch
+        epoch = self._fence.epoch
         tally = read_tally(group)
         deciding = Deciding(self._peers, group.nodes, group.read_quorum, self._timing.last_s)
         early: list[tuple[str, Reply | AmberioError]] = []
@@ -133,7 +118,7 @@ class Reader:
         if len(others) < len(group.nodes):
             self._replica.handle(Read(path, read, body=True, holder=holder), partial(count, self._node_id))
         await deciding.decided(self._timing.request_s)
-        return tally if epoch == self._reply_epoch else ReadTally(group)
+        return tally if epoch == self._fence.epoch else ReadTally(group)
 
     def _report_stale(
         self, path: str, chosen: Ballot, agreeing: dict[str, State], replies: list[tuple[str, Reply | AmberioError]]
@@ -141,7 +126,7 @@ class Reader:
         """Report the replicas whose replies are older than what was chosen, or are errors; each reply only once."""
         for node, reply in replies:
             if not isinstance(reply, State) or reply.accepted < chosen:
-                self.on_behind(node, path, next(iter(agreeing)), chosen)
+                self._on_behind(node, path, next(iter(agreeing)), chosen)
         replies.clear()
 
     def _trace(self, path: str, group: ReplicaSet, read: str, accepted: Ballot, agreeing: dict[str, State]) -> str:

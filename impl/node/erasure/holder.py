@@ -7,24 +7,21 @@ change only on the event loop.
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
 from typing import Final, NamedTuple
 
 from impl.bodies import shard
-from impl.environment import Clock
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
 from impl.model import PartRef
+from impl.node.context import NodeContext
 from impl.node.erasure.calls import Ask, Found, Listed
 from impl.node.erasure.totals import Totals
-from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
-from impl.storage.disks import DiskSet
-from impl.storage.parts import ShardStore
-from impl.trace import Tracer
 
 UNREADABLE_MAX: Final = 100_000
+HINTS_MAX: Final = 10_000
 STATS_MAX: Final = 32
 """With more stripes than this to look for, listing the directory first is cheaper."""
 
@@ -49,21 +46,25 @@ def causes(*ids: str) -> tuple[str, ...]:
 class Holder:
     """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
 
-    def __init__(
-        self, topology: Topology, files: ShardStore, health: DiskSet, totals: Totals, *, tracer: Tracer, clock: Clock
-    ) -> None:
-        self._topology = topology
-        self._files = files
-        self._health = health
+    def __init__(self, context: NodeContext, totals: Totals) -> None:
+        self._topology = context.topology
+        self._files = context.shards
+        self._health = context.store.disks
         self._totals = totals
-        self._tracer = tracer
-        self._clock = clock
+        self._tracer = context.tracer
+        self._clock = context.clock
         self._numbers = count(1)
         self._relied_on: Counter[Key] = Counter()
         self._deleting: dict[Key, asyncio.Task[bool]] = {}
         self._unreadable: set[Key] = set()
         self.marks: dict[Key, Mark] = {}
-        self.on_damage: Callable[[int, PartRef], None] = lambda slot, stripe: None
+        self.damaged: dict[tuple[int, PartRef], None] = {}
+        """The stripes, with their slots, that the repairer should check soon."""
+
+    def on_damage(self, slot: int, stripe: PartRef) -> None:
+        """A shard of this stripe may be missing. What exceeds HINTS_MAX is left to the repairer's passes."""
+        if len(self.damaged) < HINTS_MAX:
+            self.damaged[slot, stripe] = None
 
     @property
     def in_use(self) -> int:

@@ -9,15 +9,12 @@ import msgspec
 from impl.bodies import shard
 from impl.bodies.shard import Shard
 from impl.cluster import wire
-from impl.cluster.liveness import Liveness
-from impl.cluster.peers import Peers
 from impl.errors import AmberioError, ChecksumMismatch, PeerError
 from impl.model import PartRef
+from impl.node.context import NodeContext
 from impl.node.erasure import calls
 from impl.node.erasure.calls import Ask, Call, FindShards, Found
 from impl.node.erasure.holder import Holder
-from impl.node.limits import Timing
-from impl.node.topology import Topology
 from impl.protocol.stripe_events import Task
 from impl.protocol.striping import Copy
 
@@ -30,16 +27,16 @@ Seen = dict[Copy, str]
 
 
 class Holders:
-    """Set `answer`, which answers calls to this node, before the first."""
+    """Sends calls to holders; `respond` handles those to this node."""
 
-    def __init__(self, topology: Topology, own: Holder, peers: Peers, liveness: Liveness, timing: Timing) -> None:
+    def __init__(self, context: NodeContext, own: Holder, respond: Callable[[Call], Awaitable[object]]) -> None:
         self.own = own
-        self._topology = topology
-        self._node_id = topology.node_id
-        self._peers = peers
-        self._liveness = liveness
-        self._timing = timing
-        self.answer: Callable[[Call], Awaitable[object]]
+        self._topology = context.topology
+        self._node_id = context.topology.node_id
+        self._peers = context.peers
+        self._liveness = context.liveness
+        self._timing = context.timing
+        self._respond = respond
 
     @property
     def nodes(self) -> list[str]:
@@ -75,7 +72,7 @@ class Holders:
     async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
         """Raises AmberioError."""
         if node == self._node_id:
-            return cast(Result, await self.answer(call))
+            return cast(Result, await self._respond(call))
         is_brief = isinstance(call, FindShards) and not call.verifies
         timeout_s = WALK_S if isinstance(call, calls.DenyStripes) else self._timing.part_s
         response = await self._peers.call_about_shards(

@@ -13,22 +13,18 @@ from typing import Final
 import structlog
 
 from impl.bodies import shard
-from impl.cluster.marks import Marks
-from impl.environment import Clock
 from impl.errors import AmberioError, ChecksumMismatch, NotReady
 from impl.model import PartRef
-from impl.node.coordinator.uploads import Source
+from impl.node.context import NodeContext
 from impl.node.erasure.calls import Ask, FindShards, Found
 from impl.node.erasure.gathering import HEDGE_S
 from impl.node.erasure.holder import causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.stripes import Stripes
-from impl.node.topology import Topology
+from impl.node.parts.uploads import Source
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
-from impl.storage.store import Store
-from impl.trace import Tracer
 
 PAGE: Final = 500
 PAGE_REST_S: Final = 0.005
@@ -41,26 +37,15 @@ Named = tuple[int, PartRef]
 class Names:
     """The stripes that this node's heads name, or are about to."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        holders: Holders,
-        homes: Homes,
-        stripes: Stripes,
-        *,
-        marks: Marks,
-        tracer: Tracer,
-        clock: Clock,
-    ) -> None:
-        self._topology = topology
-        self._store = store
+    def __init__(self, context: NodeContext, holders: Holders, homes: Homes, stripes: Stripes) -> None:
+        self._topology = context.topology
+        self._store = context.store
         self._holders = holders
         self._homes = homes
         self._stripes = stripes
-        self._marks = marks
-        self._tracer = tracer
-        self._clock = clock
+        self._marks = context.marks
+        self._tracer = context.tracer
+        self._clock = context.clock
         self.pins: Counter[Named] = Counter()
         self._walks: dict[object, set[Named]] = {}
 

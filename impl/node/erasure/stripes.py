@@ -11,34 +11,30 @@ from functools import partial
 
 from impl.bodies import codec, shard
 from impl.bodies.shard import Shard
-from impl.cluster.epochs import Epochs
 from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMismatch, NoQuorum, NotInArchive
 from impl.model import PartRef
-from impl.node.coordinator.spreading import Lanes
+from impl.node.context import NodeContext
 from impl.node.erasure.gathering import HEDGE_S, Gathering
 from impl.node.erasure.holder import causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.totals import Totals
+from impl.node.parts.spreading import Lanes
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_durable
-from impl.trace import Tracer
 
 
 class Stripes:
     """The stripes that this node writes and reads."""
 
-    def __init__(
-        self, holders: Holders, homes: Homes, epochs: Epochs, totals: Totals, *, tracer: Tracer, wait_s: float
-    ) -> None:
-        """`wait_s` is how long a shard may wait behind others for the same node."""
+    def __init__(self, context: NodeContext, holders: Holders, homes: Homes, totals: Totals) -> None:
         self.code_of = homes.code_of
-        self.lanes = Lanes(wait_s)
+        self.lanes = Lanes(context.timing.part_s)
         self._holders = holders
         self._homes = homes
-        self._epochs = epochs
+        self._epochs = context.epochs
         self._totals = totals
-        self._tracer = tracer
+        self._tracer = context.tracer
 
     async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool:
         """Make a stripe durable; False if too few homes take their shards, so that it is better replicated for now."""

@@ -1,7 +1,7 @@
 """What striping has done on this node since its start."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
@@ -21,7 +21,6 @@ class Totals(Collector):
         self.repair_read_bytes = 0
         self.repaired_bytes = 0
         self.damaged = 0
-        self.is_unchecked: Callable[[], bool] = lambda: False
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of striping, for Prometheus."""
@@ -29,6 +28,5 @@ class Totals(Collector):
         yield metrics.SHARDS_STORED_BYTES.of(self.stored_bytes)
         yield metrics.STRIPES.by({(what,): count for what, count in self.stripes.items()})
         yield metrics.STRIPES_DAMAGED.of(self.damaged)
-        yield metrics.STRIPES_UNCHECKED.of(self.is_unchecked())
         yield metrics.REPAIR_READ_BYTES.of(self.repair_read_bytes)
         yield metrics.REPAIR_WRITTEN_BYTES.of(self.repaired_bytes)

@@ -38,19 +38,16 @@ from typing import Final
 
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef, replicated
+from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
-from impl.node.coordinator.uploads import Uploads
-from impl.node.topology import Topology
+from impl.node.parts.uploads import Uploads
 from impl.protocol.garbage import grace_is_over, named_by, named_by_uploads
 from impl.protocol.tiering import may_evict
-from impl.storage.parts import PartStore
-from impl.storage.store import Store
 from impl.storage.uses import Part
 
 FILES_MAX: Final = 100_000
@@ -58,6 +55,8 @@ FILES_MAX: Final = 100_000
 FULL_GRACE_S: Final = 600.0
 """The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
 arrive."""
+FULL_EVERY_S: Final = 60.0
+"""The longest interval between passes while a disk is full."""
 SLOT_CONCURRENCY: Final = 64
 MISSING_MAX: Final = 1000
 """Missing parts that one pass fetches; the next pass continues."""
@@ -87,11 +86,7 @@ async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
 EndUploads = Callable[[], Awaitable[None]]
 
 
-async def nothing_to_end() -> None:
-    """The default without an API that has uploads."""
-
-
-class GarbageCollector(Collector):
+class GarbageCollector(Job):
     """Reduces the parts on one node's disk to those that its heads refer to.
 
     If this node has registers of uploads, a look begins with `end_uploads`. It deletes those of uploads that are over,
@@ -99,35 +94,26 @@ class GarbageCollector(Collector):
     """
 
     def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        parts: PartStore,
-        uploads: Uploads,
-        lister: Lister,
-        *,
-        clock: Clock,
-        grace_s: float,
-        evicts: bool,
-        is_full: Callable[[], bool] = lambda: False,
+        self, context: NodeContext, uploads: Uploads, lister: Lister, *, grace_s: float, end_uploads: EndUploads
     ) -> None:
-        """`is_full`: is a disk of this node full? Then the grace period is FULL_GRACE_S at most."""
-        self._is_full = is_full
-        self._groups = topology.groups
-        self._locate = topology.locate
-        self._slots = topology.stored_slots
-        self._store = store
-        self._parts = parts
+        self._room = context.room
+        self._every_s = context.settings.healing.parts_every_s
+        self._groups = context.topology.groups
+        self._locate = context.topology.locate
+        self._slots = context.topology.stored_slots
+        self._store = context.store
+        self._parts = context.parts
         self._lister = lister
-        self._evicts = evicts
+        self._evicts = context.settings.archive.evict_above_bytes > 0
         self._uploads = uploads
-        self._clock = clock
+        self._clock = context.clock
         self._usual_grace_s = grace_s
-        self.end_uploads: EndUploads = nothing_to_end
+        self._end_uploads = end_uploads
         self._looks = 0
         self._missing = 0
         self._fetched = 0
         self._unreadable: set[int] = set()
+        self.tasks = (BackgroundTask("parts", self.look, self.until_due, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
@@ -138,14 +124,24 @@ class GarbageCollector(Collector):
 
     @property
     def grace_s(self) -> float:
-        """The grace period as it is now."""
-        return min(self._usual_grace_s, FULL_GRACE_S) if self._is_full() else self._usual_grace_s
+        """The grace period as it is now; at most FULL_GRACE_S while a disk is full."""
+        return min(self._usual_grace_s, FULL_GRACE_S) if self._room.full else self._usual_grace_s
+
+    async def until_due(self) -> None:
+        """Wait for the next pass; less long if a disk is or becomes full."""
+        left_s = self._every_s
+        while left_s > FULL_EVERY_S:
+            await self._clock.sleep(FULL_EVERY_S)
+            left_s -= FULL_EVERY_S
+            if self._room.full:
+                return
+        await self._clock.sleep(left_s)
 
     async def look(self) -> None:
         """Judge every part of this node once. Raises NoQuorum, PeerError, InternalError."""
         try:
             if await self._lister.has_here(UPLOADS_START) or await self._lister.has_here(UPLOAD_PARTS_START):
-                await self.end_uploads()
+                await self._end_uploads()
         except AmberioError as error:  # the next look tries again, and the parts can be judged all the same
             log.warning("uploads that are over are not ended", reason=str(error))
         slots: list[int] = []

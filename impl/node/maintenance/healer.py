@@ -13,22 +13,19 @@ from typing import Final, Literal
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.cluster.peers import Peers
+from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError, InvalidArgument, NotReady, PeerError, RegisterLost
 from impl.model import Ballot
+from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.limits import Timing
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
-from impl.node.topology import Topology
 from impl.protocol.acceptor import on_adopt
 from impl.protocol.change import READ
 from impl.protocol.messages import Read, State
 from impl.protocol.tombstones import needs_no_tombstone
-from impl.storage.store import Store
 
 HEAL_CONCURRENCY: Final = 8
 """More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""
@@ -47,45 +44,34 @@ class Healed(msgspec.Struct):
     errors: int = 0
 
 
-class HealingMetrics(Collector):
-    """The totals of healing since the start, for Prometheus."""
+class Healer(Job):
+    """Keeps one node's registers up to date."""
 
-    def __init__(self, total: Healed) -> None:
-        self._total = total
+    def __init__(self, context: NodeContext, pinning: PartPinning, coordinator: Coordinator) -> None:
+        self._node_id = context.topology.node_id
+        self._topology = context.topology
+        self._others = context.topology.others
+        self._groups = context.topology.groups
+        self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("h")
+        self._store = context.store
+        self._peers = context.peers
+        self._coordinator = coordinator
+        self._pinning = pinning
+        self._timing = context.timing
+        self._limit = asyncio.Semaphore(HEAL_CONCURRENCY)
+        self.total = Healed()
+        self.tasks = (
+            BackgroundTask(
+                "healing", self.look, every(context.clock, context.settings.healing.every_s), waits_first=False
+            ),
+        )
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of healing."""
-        yield metrics.HEALING_BEHIND.of(self._total.behind)
-        yield metrics.HEALING_HEALED.of(self._total.healed)
-        yield metrics.HEALING_ERRORS.of(self._total.errors)
-
-
-class Healer:
-    """Keeps one node's registers up to date."""
-
-    def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        pinning: PartPinning,
-        coordinator: Coordinator,
-        peers: Peers,
-        *,
-        timing: Timing,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._topology = topology
-        self._others = topology.others
-        self._groups = topology.groups
-        self._locate = topology.locate
-        self._reads = topology.read_ids("h")
-        self._store = store
-        self._peers = peers
-        self._coordinator = coordinator
-        self._pinning = pinning
-        self._timing = timing
-        self._limit = asyncio.Semaphore(HEAL_CONCURRENCY)
-        self.total = Healed()
+        yield metrics.HEALING_BEHIND.of(self.total.behind)
+        yield metrics.HEALING_HEALED.of(self.total.healed)
+        yield metrics.HEALING_ERRORS.of(self.total.errors)
 
     async def look(self) -> None:
         """Compare with every other node; one that cannot be reached is retried in the next pass."""

@@ -5,18 +5,16 @@ it has taken over what the others have, as after a lost disk. Spec: Rejoin of sp
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError, ChecksumMismatch
-from impl.node.coordinator.coordinator import Coordinator
-from impl.storage.registers import Registers
+from impl.node.context import NodeContext
 
 AT_ONCE_MAX: Final = 8
 AGAIN_S: Final = 1.0
@@ -27,18 +25,19 @@ BATCH: Final = 1000
 log = structlog.get_logger(__name__)
 
 
-class Recoverer(Collector):
+class Recoverer(Job):
     """Recovers the lost registers of one node."""
 
-    def __init__(self, registers: Registers, coordinator: Coordinator, clock: Clock) -> None:
-        self._registers = registers
-        self._coordinator = coordinator
-        self._clock = clock
+    def __init__(self, context: NodeContext, rejoin: Callable[[str], Awaitable[bool]]) -> None:
+        self._registers = context.store.registers
+        self._rejoin_path = rejoin
+        self._clock = context.clock
         self._lost: dict[str, None] = {}
         self._more = asyncio.Event()
         self._limit = asyncio.Semaphore(AT_ONCE_MAX)
         self.recovered = 0
-        registers.report_lost(self._add)
+        context.store.registers.report_lost(self._add)
+        self.tasks = (BackgroundTask("recovering", self.look, self.until_more, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the recoverer, for Prometheus."""
@@ -66,7 +65,7 @@ class Recoverer(Collector):
     async def _recover(self, path: str) -> None:
         async with self._limit:
             try:
-                await self._coordinator.rejoin(path)
+                await self._rejoin_path(path)
             except ChecksumMismatch as error:
                 log.error("a register cannot be recovered", path=path, reason=str(error))
                 self._lost.pop(path, None)

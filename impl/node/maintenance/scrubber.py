@@ -16,17 +16,14 @@ from typing import Final
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError, ChecksumMismatch, InternalError
 from impl.model import PART_BYTES, PartRef
-from impl.node.coordinator.uploads import Uploads
-from impl.node.topology import Topology
-from impl.storage.parts import PartStore
+from impl.node.context import NodeContext
+from impl.node.parts.uploads import Uploads
 from impl.storage.sqlite.pages import PAGE_BYTES
-from impl.storage.store import Store
 
 REMEMBER_S: Final = 10.0
 SLOT_CONCURRENCY: Final = 32
@@ -49,31 +46,27 @@ class Scrubbed(msgspec.Struct):
     repaired: int = 0
 
 
-class Scrubber(Collector):
+class Scrubber(Job):
     """Checks the parts on one node's disk, in endless passes."""
 
     place_key = "scrubbed_slots"
     """The stored counter of how many of the node's slots the current pass has finished."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        parts: PartStore,
-        uploads: Uploads,
-        *,
-        clock: Clock,
-        bytes_per_s: int,
-    ) -> None:
-        self._groups = topology.groups
-        self._slots = topology.slots
-        self._store = store
-        self._parts = parts
+    def __init__(self, context: NodeContext, uploads: Uploads, *, bytes_per_s: int) -> None:
+        self._groups = context.topology.groups
+        self._slots = context.topology.slots
+        self._store = context.store
+        self._parts = context.parts
         self._uploads = uploads
-        self._clock = clock
+        self._clock = context.clock
         self._bytes_per_s = bytes_per_s
         self._place = 0
         self.total = Scrubbed()
+        self.tasks = (
+            BackgroundTask(
+                "scrubbing", self.scrub, every(context.clock, context.settings.healing.parts_every_s), waits_first=False
+            ),
+        )
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of scrubbing parts, for Prometheus."""
@@ -128,16 +121,24 @@ class Scrubber(Collector):
         await self._clock.sleep(size_bytes / self._bytes_per_s)
 
 
-class RowScrubber(Collector):
+class RowScrubber(Job):
     """Checks the rows of one node's registers, in endless passes."""
 
-    def __init__(self, store: Store, clock: Clock, bytes_per_s: int) -> None:
-        self._store = store
-        self._clock = clock
+    def __init__(self, context: NodeContext, bytes_per_s: int) -> None:
+        self._store = context.store
+        self._clock = context.clock
         self._bytes_per_s = bytes_per_s
         self._passes = 0
         self._rows = 0
         self._corrupt = 0
+        self.tasks = (
+            BackgroundTask(
+                "scrubbing rows",
+                self.scrub,
+                every(context.clock, context.settings.healing.parts_every_s),
+                waits_first=False,
+            ),
+        )
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of scrubbing rows, for Prometheus."""

@@ -13,19 +13,15 @@ from typing import Final
 import msgspec
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.cluster.peers import Peers
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError
 from impl.model import Ballot, Register
-from impl.node.limits import Timing
+from impl.node.context import NodeContext
 from impl.node.replica.replica import Replica
-from impl.node.topology import Topology
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tombstones import is_forgettable, may_collect, on_collect
-from impl.storage.store import Store
 
 COLLECT_CONCURRENCY: Final = 16
 PAGE: Final = 500
@@ -39,16 +35,6 @@ log = structlog.get_logger(__name__)
 IsTiered = Callable[[str], bool]
 
 
-def never_tiered(path: str) -> bool:
-    """The default without an archive."""
-    return False
-
-
-def always() -> bool:
-    """The default: tombstones may always be forgotten."""
-    return True
-
-
 class Collected(msgspec.Struct):
     """The totals since the start: tombstones that are still here, those forgotten, and attempts that failed."""
 
@@ -57,68 +43,47 @@ class Collected(msgspec.Struct):
     kept: int = 0
 
 
-class CollectorMetrics(Collector):
-    """The totals of collecting tombstones since the start, for Prometheus."""
-
-    def __init__(self, total: Collected) -> None:
-        self._total = total
-
-    def collect(self) -> Iterator[Metric]:
-        """The metrics of collecting tombstones."""
-        yield metrics.TOMBSTONES_COLLECTED.of(self._total.collected)
-        yield metrics.TOMBSTONES_KEPT.of(self._total.kept)
-        yield metrics.TOMBSTONES_WATCHED.of(self._total.watched)
-
-
-class TombstoneCollector:
+class TombstoneCollector(Job):
     """Forgets one node's tombstones.
 
     `is_tiered` returns whether a path goes to the archive, `may_forget` whether anything may be forgotten yet.
     """
 
     def __init__(
-        self,
-        topology: Topology,
-        store: Store,
-        replica: Replica,
-        peers: Peers,
-        *,
-        clock: Clock,
-        timing: Timing,
-        grace_s: float,
-        is_tiered: IsTiered = never_tiered,
-        may_forget: Callable[[], bool] = always,
+        self, context: NodeContext, replica: Replica, *, grace_s: float, may_forget: Callable[[], bool]
     ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
-        self._reads = topology.read_ids("c")
-        self._store = store
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("c")
+        self._store = context.store
         self._replica = replica
-        self._peers = peers
-        self._clock = clock
-        self._timing = timing
+        self._peers = context.peers
+        self._clock = context.clock
+        self._timing = context.timing
         self._grace_s = grace_s
-        self._is_tiered = is_tiered
+        self._archive = context.settings.archive
         self._may_forget = may_forget
         # when each tombstone was first seen, by this process's monotonic clock; a restart begins again
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
         self.total = Collected()
-        self._reply_epoch = 0
-        self.is_finalized: Callable[[], bool] = always
-        """Has the node recorded an epoch in which no move can begin? Else one that is not asked may have a path."""
-        self._forgetting = 0
-        self._quiet = asyncio.Event()
-        self._quiet.set()
+        self._fence = context.fence
+        self._context = context
+        self.tasks = (
+            BackgroundTask(
+                "tombstones",
+                self.look,
+                every(context.clock, context.settings.healing.tombstones_every_s),
+                waits_first=False,
+            ),
+        )
 
-    def forget_replies(self) -> None:
-        """A node lost its disk: do not forget anything because of replies received so far (spec: FenceDisk)."""
-        self._reply_epoch += 1
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of collecting tombstones."""
+        yield metrics.TOMBSTONES_COLLECTED.of(self.total.collected)
+        yield metrics.TOMBSTONES_KEPT.of(self.total.kept)
+        yield metrics.TOMBSTONES_WATCHED.of(self.total.watched)
 
-    async def quiet(self) -> None:
-        """Wait until no tombstone is being forgotten because of earlier replies."""
-        await self._quiet.wait()
-
-    async def collect(self) -> int:
+    async def look(self) -> int:
         """Check every tombstone once, and forget what may be forgotten; returns how many. Raises InternalError."""
         before, collected = self._seen_s, 0
         self._seen_s = {}
@@ -146,7 +111,7 @@ class TombstoneCollector:
     def _is_due(self, path: str, register: Register, before: dict[str, tuple[Ballot, float]]) -> bool:
         """May this be forgotten, and has the grace period passed since it was first seen?"""
         is_ours = self._node_id in self._locate(path)[1].nodes
-        if not is_ours or not is_forgettable(register, self._is_tiered(path)):
+        if not is_ours or not is_forgettable(register, self._archive.mode_of(path) != "none"):
             return False
         now_s = self._clock.monotonic_s()
         known, since_s = before.get(path, (None, now_s))
@@ -168,15 +133,15 @@ class TombstoneCollector:
 
     async def _forget(self, path: str, accepted: Ballot) -> bool:
         slot, group = self._locate(path)
-        if not self.is_finalized() or self._node_id not in group.nodes:
+        if not self._context.is_epoch_final() or self._node_id not in group.nodes:
             return False
-        epoch = self._reply_epoch
+        epoch = self._fence.epoch
         if (await self._store.registers.read(path)).accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
         replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
         states = {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
-        if epoch != self._reply_epoch or not may_collect(accepted, group, states):
+        if epoch != self._fence.epoch or not may_collect(accepted, group, states):
             return False
         decide = partial(
             on_collect,
@@ -184,16 +149,10 @@ class TombstoneCollector:
             read=request.read,
             accepted=accepted,
             states=states,
-            is_tiered=self._is_tiered(path),
+            is_tiered=self._archive.mode_of(path) != "none",
         )
-        self._forgetting += 1
-        self._quiet.clear()
-        try:
+        with self._fence.forgetting():
             return (await self._store.registers.apply(path, slot, decide)).taken
-        finally:
-            self._forgetting -= 1
-            if not self._forgetting:
-                self._quiet.set()
 
     async def _ask(self, node: str, request: Read) -> Reply | AmberioError:
         if node != self._node_id:

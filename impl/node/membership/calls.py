@@ -130,12 +130,12 @@ class Copies(msgspec.Struct, frozen=True):
 
 
 class Calls:
-    """Both ends of these calls. Set `answer` before the first."""
+    """Both ends of these calls. `respond` handles those to this node."""
 
-    def __init__(self, node_id: str, peers: Peers) -> None:
+    def __init__(self, node_id: str, peers: Peers, respond: Callable[[Call], Awaitable[object]]) -> None:
         self._node_id = node_id
         self._peers = peers
-        self.answer: Callable[[Call], Awaitable[object]]
+        self._respond = respond
 
     async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
         """Ask any node, or this one. Raises AmberioError."""
@@ -152,7 +152,7 @@ class Calls:
 
     async def serve(self, payload: bytes) -> bytes:
         """Answer a call. Raises AmberioError."""
-        return wire.encode(await self.answer(msgspec.msgpack.decode(payload, type=Call)))
+        return wire.encode(await self._respond(msgspec.msgpack.decode(payload, type=Call)))
 
 
 async def outcomes(work: Mapping[str, Awaitable[Result]]) -> tuple[dict[str, Result], list[str]]:

@@ -11,10 +11,10 @@ from msgspec.structs import asdict, replace
 from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
 from impl.errors import InvalidArgument, MembershipConflict, Overloaded
-from impl.node.membership.addresses import check_address, check_distinct
 from impl.node.membership.calls import Calls, GetProgress, GetUsage, Progress
 from impl.node.membership.register import MembershipRegister
 from impl.node.node import Node
+from impl.node.topology import check_address, check_distinct
 from impl.protocol.membership import Member, Membership, goal, wanting
 
 ATTEMPTS_MAX: Final = 10

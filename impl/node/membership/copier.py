@@ -7,9 +7,10 @@ left to a full round of its register (`transfer.py`).
 from collections.abc import Collection, Mapping, Sequence
 
 from impl.model import UNPROMISED, Head, Register
+from impl.node.context import NodeContext
 from impl.node.membership.calls import Calls, ReadRows, States, outcomes
 from impl.node.replica import records
-from impl.node.startup.wiring import Common, Serving
+from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import Step
 from impl.protocol.membership import Agreed, agreed_on, on_copy
 from impl.protocol.messages import State
@@ -18,13 +19,13 @@ from impl.protocol.messages import State
 class Copier:
     """Copies rows to this node."""
 
-    def __init__(self, common: Common, serving: Serving, calls: Calls) -> None:
-        self._store = common.store
-        self._locate = common.topology.locate
-        self._epochs = common.record.epochs
-        self._reads = common.topology.read_ids("m")
-        self._pinning = serving.pinning
-        self._coordinator = serving.coordinator
+    def __init__(self, context: NodeContext, pinning: PartPinning, calls: Calls) -> None:
+        self._store = context.store
+        self._locate = context.topology.locate
+        self._epochs = context.epochs
+        self._reads = context.topology.read_ids("m")
+        self._pinning = pinning
+        self._fence = context.fence
         self._calls = calls
 
     async def copy(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> dict[str, Head | None]:
@@ -32,7 +33,7 @@ class Copier:
 
         `fenced` has the nodes that have recorded the current move, each with the slots whose floors it has given.
         """
-        read, reply_epoch, move = next(self._reads), self._coordinator.reply_epoch, self._epochs.current.move
+        read, reply_epoch, move = next(self._reads), self._fence.epoch, self._epochs.current.move
         asked: dict[str, list[tuple[str, bool]]] = {node: [] for node in fenced}
         wanted = {}
         for path in paths:
@@ -54,7 +55,7 @@ class Copier:
 
     async def _store_row(self, path: str, slot: int, agreed: Agreed, reply_epoch: int) -> Register | None:
         def decide(register: Register) -> Step:
-            if reply_epoch != self._coordinator.reply_epoch:  # a later epoch, or a node has lost its disk
+            if reply_epoch != self._fence.epoch:  # a later epoch, or a node has lost its disk
                 return Step(register, False, None)
             return on_copy(register, dict(self._store.registers.floors((slot,))).get(slot, UNPROMISED), path, agreed)
 

@@ -3,17 +3,18 @@
 The first live node drives. If several believe that they are the first, the register lets one of them take each step.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
 
 from impl.errors import AmberioError, NotReady
+from impl.node.context import NodeContext
+from impl.node.maintenance.striping import Striping
 from impl.node.membership.calls import Calls, GetProgress, Progress
 from impl.node.membership.ledger import Entry, Ledger
 from impl.node.membership.register import MembershipRegister
-from impl.node.startup.wiring import Common
 from impl.protocol.membership import Membership, advanced, finished, receivers, repairing, wanting
 
 ABSENT_S: Final = 30
@@ -25,20 +26,20 @@ class Driver:
 
     def __init__(
         self,
-        common: Common,
+        context: NodeContext,
         register: MembershipRegister,
         calls: Calls,
         ledger: Ledger,
         progress: Progress,
+        striping: Striping,
     ) -> None:
-        self._common = common
-        self._epochs = common.record.epochs
+        self._context = context
+        self._epochs = context.epochs
         self._register = register
         self._calls = calls
         self._ledger = ledger
         self._progress = progress
-        self.check_shards: Callable[[], Awaitable[None]]
-        """Raises NotReady unless all shards of stripes are at their homes."""
+        self._striping = striping
         self._next: Membership
         self._planned_for: tuple[int, list[str]] | None = None
         self._verified = (0, "")
@@ -46,10 +47,10 @@ class Driver:
 
     async def look(self) -> None:
         """Take the next step, if it is due."""
-        common, now, waits_for = self._common, self._epochs.current, ""
+        context, now, waits_for = self._context, self._epochs.current, ""
         overdue = self._overdue(now)
         is_due = (overdue or not now.is_finalized) and not now.pace.is_paused
-        if is_due and common.liveness.first_live(now.serving) == common.topology.node_id:
+        if is_due and context.liveness.first_live(now.serving) == context.topology.node_id:
             try:
                 if await self._register.read() is now:
                     step = self._finish if now.move else self._begin
@@ -60,8 +61,8 @@ class Driver:
 
     def _overdue(self, now: Membership) -> Membership | None:
         """The membership with a node declared dead that has been down for too long, if others can take its place."""
-        now_s = self._common.clock.monotonic_s()
-        down = [node for node in now.serving if self._common.liveness.status(node).status == "down"]
+        now_s = self._context.clock.monotonic_s()
+        down = [node for node in now.serving if self._context.liveness.status(node).status == "down"]
         if 2 * len(down) >= len(now.serving):
             self._down_since_s.clear()  # the fault may be the network's, and the last node to reconnect is not dead
         self._down_since_s = {node: self._down_since_s.get(node, now_s) for node in down}
@@ -74,7 +75,7 @@ class Driver:
         return None
 
     async def _begin(self, now: Membership) -> Membership:
-        now_s = self._common.clock.monotonic_s()
+        now_s = self._context.clock.monotonic_s()
         absent = [node for node, since_s in self._down_since_s.items() if now_s - since_s >= ABSENT_S]
         if self._planned_for != (now.epoch, absent):  # once, as placing all slots takes a while
             self._next, self._planned_for = advanced(now), (now.epoch, absent)
@@ -85,7 +86,7 @@ class Driver:
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
         if self._next.is_finalized:
-            await self.check_shards()
+            await self._striping.check_settled()
         return self._next
 
     async def _finish(self, now: Membership) -> Membership:

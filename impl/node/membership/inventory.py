@@ -1,7 +1,7 @@
 """Answers what this node holds, for receivers and for the ledger (`calls.py`)."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -11,11 +11,10 @@ from msgspec.structs import replace
 from impl.cluster import wire
 from impl.errors import AmberioError, ChecksumMismatch, InternalError, NotReady, RegisterLost
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
-from impl.node.load import Load
+from impl.node.context import NodeContext
 from impl.node.membership import calls
 from impl.node.membership.calls import Copies, Copy, Progress
 from impl.node.replica.replica import Replica
-from impl.node.startup.wiring import Common
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
@@ -27,26 +26,23 @@ HEADS_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class Inventory:
-    """The answers of one node. `quiet` waits for the epoch to be durable, and for floors to rest."""
+    """The answers of one node."""
 
-    def __init__(
-        self, common: Common, replica: Replica, load: Load, progress: Progress, quiet: Callable[[], Awaitable[None]]
-    ) -> None:
+    def __init__(self, context: NodeContext, replica: Replica, progress: Progress) -> None:
         self._replica = replica
-        self._load = load
-        self._common = common
-        self._store = common.store
-        self._parts = common.parts
+        self._load = context.load
+        self._context = context
+        self._store = context.store
+        self._parts = context.parts
         self._progress = progress
-        self._quiet = quiet
 
-    async def answer(self, call: calls.Call) -> object:
+    async def respond(self, call: calls.Call) -> object:
         """The answer that the call's class describes. Raises AmberioError."""
         match call:
             case calls.GetProgress():
                 return self._progress
             case calls.GetUsage():
-                sizes = await self._parts.sizes(tuple(self._common.topology.slots))
+                sizes = await self._parts.sizes(tuple(self._context.topology.slots))
                 return sum(sizes.values()) + await asyncio.to_thread(self._database_bytes)
             case calls.GetLoad():
                 return self._load.share()
@@ -99,10 +95,10 @@ class Inventory:
 
     async def _fence(self, slots: frozenset[int]) -> None:
         """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""
-        await self._quiet()
+        await self._context.quiesce()
         store = self._store
         is_serving = all(store.disks.health.values()) or all(map(store.disks.is_serving, slots))
-        if not is_serving or not store.disks.behind.isdisjoint(slots) or not self._common.marks.is_confirmed:
+        if not is_serving or not store.disks.behind.isdisjoint(slots) or not self._context.marks.is_confirmed:
             raise NotReady("a disk has failed, or has not caught up")
 
     async def _page(self, after: str) -> Copies:
@@ -129,7 +125,7 @@ class Inventory:
         if path.startswith(UPLOAD_PARTS_START):
             slot = attribute(head.attributes, BODY_SLOT)
             return Copy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
-        may_be_evicted = self._common.settings.archive.evict_above_bytes and may_evict(register)
+        may_be_evicted = self._context.settings.archive.evict_above_bytes and may_evict(register)
         needed = versions[:-1] if may_be_evicted else versions
         stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
         is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
@@ -146,8 +142,8 @@ class Inventory:
         )
 
     def _database_bytes(self) -> int:
-        common, size_bytes = self._common, 0
-        for place in common.settings.node(common.topology.node_id).disks:
+        context, size_bytes = self._context, 0
+        for place in context.settings.node(context.topology.node_id).disks:
             with suppress(OSError):  # an estimate can do without a disk that fails
-                size_bytes += engines.size_bytes(common.settings.storage.engine, place.path, common.environment.disk)
+                size_bytes += engines.size_bytes(context.settings.storage.engine, place.path, context.environment.disk)
         return size_bytes

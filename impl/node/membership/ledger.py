@@ -25,13 +25,13 @@ from impl.bodies.shard import code_of
 from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
 from impl.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.node.cache.tiering import Tiering
+from impl.node.context import NodeContext
 from impl.node.erasure.holders import copies_in
-from impl.node.erasure.wiring import Striping
+from impl.node.maintenance.striping import Striping
 from impl.node.membership.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
 from impl.node.membership.kinds import KINDS, Kind, Tallies, Tally, kind_of
 from impl.node.membership.throttle import Throttle
-from impl.node.node import Node
-from impl.node.startup.wiring import Common, Serving
+from impl.node.node import Node, Requests
 from impl.protocol import striping
 
 IN_FLIGHT_S: Final = 0.2
@@ -114,8 +114,8 @@ class Ledger:
 
     def __init__(
         self,
-        common: Common,
-        serving: Serving,
+        context: NodeContext,
+        requests: Requests,
         calls: Calls,
         throttle: Throttle,
         stripes: Striping,
@@ -125,13 +125,13 @@ class Ledger:
     ) -> None:
         self._node = node
         self._tiering = tiering
-        self._epochs = common.record.epochs
-        self._serving = serving
+        self._epochs = context.epochs
+        self._requests = requests
         self._calls = calls
         self._throttle = throttle
         self._holders = stripes.holders
         self._repair = stripes.repair
-        self._clock = common.clock
+        self._clock = context.clock
         self.latest = Durability()
 
     def survives(self, entry: Entry) -> Survives:
@@ -231,7 +231,7 @@ class Ledger:
         if (verified := await self._holding(group.nodes, slot, parts)) != group.nodes:
             for ref in parts if mends else ():
                 with suppress(AmberioError):  # the next look at its copies tells
-                    await self._serving.uploads.spread_again(slot, group, ref, None)
+                    await self._requests.uploads.spread_again(slot, group, ref, None)
             await self._clock.sleep(IN_FLIGHT_S)
             verified = await self._holding(group.nodes, slot, parts)
         return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
@@ -295,13 +295,13 @@ class Ledger:
         """Send a path's head to all its replicas, and store these of its parts again."""
         head = None
         with suppress(AmberioError):  # the next look at its copies tells
-            head = (await self._serving.reader.chosen_again(path)).head
+            head = (await self._requests.reader.chosen_again(path)).head
         if head is None:
             return
         source = None if self._tiering is None else self._tiering.source(path, head)
         for ref in (ref for version in head.versions for ref in version.parts if is_wanted(ref)):
             with suppress(AmberioError):  # a part that is lost must not keep the others from being mended
-                await self._serving.uploads.spread_again(*self._locate(path), ref, source)
+                await self._requests.uploads.spread_again(*self._locate(path), ref, source)
                 await self._throttle.spend(ref.size_bytes)
 
     async def _shards(self, slot: int, stripes: Sequence[PartRef], mends: bool) -> Shards:

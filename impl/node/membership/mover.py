@@ -10,10 +10,10 @@ from typing import Final
 
 from impl.errors import AmberioError, NotReady
 from impl.model import UNPROMISED, Register
+from impl.node.context import NodeContext
 from impl.node.membership.calls import Progress, outcomes
 from impl.node.membership.register import MembershipRegister
 from impl.node.membership.transfer import Transfer
-from impl.node.startup.wiring import Common
 from impl.protocol.acceptor import Step
 from impl.protocol.membership import on_drop
 
@@ -25,11 +25,15 @@ class Mover:
     """Follows the membership with one node's data. `new_transfer` makes its share of the current move."""
 
     def __init__(
-        self, common: Common, register: MembershipRegister, new_transfer: Callable[[], Transfer], progress: Progress
+        self,
+        context: NodeContext,
+        register: MembershipRegister,
+        new_transfer: Callable[[], Transfer],
+        progress: Progress,
     ) -> None:
-        self._common = common
-        self._topology = common.topology
-        self._store = common.store
+        self._context = context
+        self._topology = context.topology
+        self._store = context.store
         self._register = register
         self._new_transfer = new_transfer
         self._progress = progress
@@ -45,7 +49,7 @@ class Mover:
             self._progress.trouble = ""
 
     async def _follow(self) -> None:
-        membership, progress = self._common.record.epochs.current, self._progress
+        membership, progress = self._context.epochs.current, self._progress
         if not self._topology.is_serving:
             return  # a node that is out keeps its data: it may be the operator's last resort
         if not membership.move and progress.swept != membership.epoch:
@@ -61,7 +65,7 @@ class Mover:
         """Drop the rows of all slots that this node does not hold. The garbage collector then deletes their parts."""
         # before a restart, this node may have voted in a later epoch than the one that it recorded
         await self._register.read()
-        await self._common.record.keep()
+        await self._context.record.keep()
         await self._store.registers.await_steps()
         foreign = frozenset(range(len(self._topology.groups))).difference(self._topology.slots)
         after = "" if foreign else None
@@ -70,7 +74,7 @@ class Mover:
             _, failures = await outcomes({path: self._drop(path, epoch) for path in paths})
             if failures:
                 raise NotReady(f"rows of slots that have moved away cannot be dropped: {failures[0]}")
-            await self._common.clock.sleep(REST_S)
+            await self._context.clock.sleep(REST_S)
         if self._topology.epoch == epoch:
             self._progress.swept = epoch
 
@@ -85,5 +89,5 @@ class Mover:
         """Drop a corrupt row of a slot that this node does not hold. Raises AmberioError."""
         epoch = self._topology.epoch
         await self._register.read()
-        await self._common.record.keep()
+        await self._context.record.keep()
         await self._drop(path, epoch)

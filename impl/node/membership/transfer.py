@@ -16,6 +16,7 @@ from typing import Final
 
 from impl.errors import NeverWritten, NotReady, PeerError
 from impl.model import UNPROMISED, Register
+from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.membership.calls import (
     Calls,
@@ -30,7 +31,6 @@ from impl.node.membership.calls import (
 )
 from impl.node.membership.copier import Copier
 from impl.node.membership.throttle import Throttle
-from impl.node.startup.wiring import Common
 from impl.protocol import events
 from impl.protocol.acceptor import raised_floor
 from impl.protocol.membership import receivers
@@ -50,21 +50,21 @@ class Transfer:
 
     def __init__(
         self,
-        common: Common,
+        context: NodeContext,
         coordinator: Coordinator,
         copier: Copier,
         calls: Calls,
         throttle: Throttle,
         progress: Progress,
     ) -> None:
-        self._common = common
-        self._node_id = common.topology.node_id
+        self._context = context
+        self._node_id = context.topology.node_id
         self._coordinator = coordinator
         self._copier = copier
         self._calls = calls
         self._throttle = throttle
         self._progress = progress
-        membership = common.record.epochs.current
+        membership = context.epochs.current
         self.move = membership.move
         self._sources = {
             slot: group.source for slot, group in enumerate(membership.groups) if self._node_id in receivers(group)
@@ -90,14 +90,14 @@ class Transfer:
             self._copied.clear()
         await self._take_failed()
         # a read lease of a path without a row was recalled by no round, and the target knows nothing of it
-        clock = self._common.clock
+        clock = self._context.clock
         await clock.sleep(max(0.0, self._fenced_s + GRANT_MS / 1000 - clock.monotonic_s()))
         self._check_wanted()
-        total_slots = len(self._common.topology.groups)
-        self._common.tracer.emit(events.Receive(move=self.move, slots=tuple(self._sources), total_slots=total_slots))
+        total_slots = len(self._context.topology.groups)
+        self._context.tracer.emit(events.Receive(move=self.move, slots=tuple(self._sources), total_slots=total_slots))
 
     def _check_wanted(self) -> None:
-        membership = self._common.record.epochs.current
+        membership = self._context.epochs.current
         if membership.move != self.move or membership.pace.is_paused:
             raise NotReady("the move is paused, or was abandoned")
 
@@ -109,7 +109,7 @@ class Transfer:
         """Also finds out whom to ask. That includes this node, whose rows from before now lack the floors."""
         slots_of = {
             node: frozenset(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
-            for node in self._common.topology.nodes
+            for node in self._context.topology.nodes
         }
         asked = {node: self._calls.ask(node, GetFloors(slots), Floors) for node, slots in slots_of.items() if slots}
         responses, failures = await outcomes(asked)
@@ -117,9 +117,9 @@ class Transfer:
         floors: dict[int, Register] = {}
         for slot, floor in (each for response in responses.values() for each in response):
             floors[slot] = raised_floor(floors.get(slot, UNPROMISED), floor)
-        await self._common.store.registers.raise_floors(floors)
+        await self._context.store.registers.raise_floors(floors)
         self._slots_of = {node: slots_of[node] for node in responses}
-        self._fenced_s = self._common.clock.monotonic_s()
+        self._fenced_s = self._context.clock.monotonic_s()
 
     async def _take_parts(self, slots: Collection[int]) -> None:
         here: set[tuple[int, str]] = set()
@@ -134,7 +134,7 @@ class Transfer:
 
     async def _take_part(self, node: str, slot: int, digest: str) -> None:
         self._check_wanted()
-        parts = self._common.parts
+        parts = self._context.parts
         if await parts.missing(slot, [digest]):
             async with self._throttle.batch():
                 chunks = await self._get_part(node, slot, digest)
@@ -145,7 +145,7 @@ class Transfer:
     async def _get_part(self, node: str, slot: int, digest: str) -> list[bytes]:
         """Raises NeverWritten if the node has no good copy. No head that needs the part is accepted without it."""
         try:
-            return await self._common.peers.get_part(node, slot, digest, self._common.timing.part_s)
+            return await self._context.peers.get_part(node, slot, digest, self._context.timing.part_s)
         except PeerError as error:
             if await self._calls.ask(node, CheckPart(slot, digest), bool):
                 raise

@@ -10,13 +10,10 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from impl.cluster.peers import Peers
-from impl.environment import Clock
+from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError
 from impl.model import Ballot
-from impl.node.limits import Timing
-from impl.node.topology import Topology
-from impl.storage.queries import Queries
+from impl.node.context import NodeContext
 
 EVERY_S: Final = 1.0
 PAGE: Final = 1000
@@ -28,32 +25,24 @@ WAITING_MAX: Final = 100_000
 """Chosen deletions that may wait to be sent. Replicas ask each other about any beyond that."""
 
 
-class DeletionAgreement:
+class DeletionAgreement(Job):
     """Reports chosen deletions to their replicas, and finds out which of this node's own are."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        queries: Queries,
-        peers: Peers,
-        *,
-        clock: Clock,
-        timing: Timing,
-    ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
-        self._is_foreign = topology.is_foreign
-        self._queries = queries
-        self._peers = peers
-        self._clock = clock
-        self._timing = timing
+    def __init__(self, context: NodeContext) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._is_foreign = context.topology.is_foreign
+        self._queries = context.store.queries
+        self._peers = context.peers
+        self._clock = context.clock
+        self._timing = context.timing
         self._chosen: list[tuple[str, Ballot]] = []
         self._has_chosen = asyncio.Event()
-        self._reply_epoch = 0
-
-    def forget_replies(self) -> None:
-        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: FenceDisk)."""
-        self._reply_epoch += 1
+        self._fence = context.fence
+        self.tasks = (
+            BackgroundTask("agreement", self.look, every(context.clock, EVERY_S), waits_first=False),
+            BackgroundTask("chosen deletions", self.send, self.until_chosen, waits_first=True),
+        )
 
     def chosen(self, path: str, ballot: Ballot) -> None:
         """Note that a write quorum has accepted the path's deletion at this ballot; its replicas will be notified."""
@@ -101,7 +90,7 @@ class DeletionAgreement:
     async def _agreed(self, page: Sequence[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
         """Those deletions that a write quorum has accepted at the same ballot."""
         page = [row for row in page if not self._is_foreign(row[0])]
-        epoch = self._reply_epoch
+        epoch = self._fence.epoch
         needed = {path: self._locate(path)[1].write_quorum - 1 for path, _ in page}
         by_node: dict[str, list[tuple[str, Ballot]]] = {}
         for path, ballot in page:
@@ -111,7 +100,7 @@ class DeletionAgreement:
         for having in await asyncio.gather(*(self._having(node, deletions) for node, deletions in by_node.items())):
             for path in having:
                 needed[path] -= 1
-        if epoch != self._reply_epoch:
+        if epoch != self._fence.epoch:
             return []  # asked again in the next pass
         return [(path, ballot) for path, ballot in page if needed[path] <= 0]
 

@@ -32,7 +32,6 @@ from typing import Final
 
 import structlog
 
-from impl.environment import Clock
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -43,13 +42,12 @@ from impl.errors import (
     RegisterLost,
 )
 from impl.model import NULL_VERSION, UNPROMISED, UPLOAD_PARTS_START, Head, PartRef, Register, replicated
-from impl.node.coordinator.uploads import Source, Uploads
+from impl.node.context import NodeContext
 from impl.node.erasure.names import Names
-from impl.node.topology import Locate
+from impl.node.parts.uploads import Source, Uploads
+from impl.node.replica.grants import Grants
 from impl.protocol.read_leases import LEASED
 from impl.protocol.striping import stripes_of
-from impl.storage.parts import PartStore
-from impl.storage.registers import Registers
 
 LOOK_AGAIN_S: Final = 0.05
 LOOKS: Final = 8
@@ -71,22 +69,25 @@ class PartPinning:
 
     def __init__(
         self,
-        registers: Registers,
-        parts: PartStore,
+        context: NodeContext,
         uploads: Uploads,
-        locate: Locate,
-        clock: Clock,
+        stripes: Names,
+        grants: Grants,
+        *,
+        in_archive: Callable[[str, Head], Source | None],
+        on_accepted: Callable[[str, Head], None],
     ) -> None:
-        self._registers = registers
-        self._parts = parts
+        """`in_archive` finds the archive's copy of a body. `on_accepted` gets each accepted head that has parts."""
+        self._registers = context.store.registers
+        self._parts = context.parts
         self._uploads = uploads
-        self._locate = locate
-        self._clock = clock
-        self.recalled: Callable[[str], AbstractAsyncContextManager[None]] = lambda path: nullcontext()
-        self.stripes: Names
-        self.on_accepted: Callable[[str, Head], None] = lambda path, head: None
-        self.epoch: Callable[[], int] = lambda: 0
-        self.source: Callable[[str, Head], Source | None] = lambda path, head: None
+        self._locate = context.topology.locate
+        self._clock = context.clock
+        self._topology = context.topology
+        self._stripes = stripes
+        self._grants = grants
+        self._in_archive = in_archive
+        self._on_accepted = on_accepted
 
     def held(
         self, path: str, head: Head | None, looks: int = 0, *, may_be_lost: bool = False
@@ -108,15 +109,15 @@ class PartPinning:
     @asynccontextmanager
     async def _in_one_epoch(self, waits: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
         """While a head waits, its slot may move away."""
-        epoch = self.epoch()
+        epoch = self._topology.epoch
         async with waits:
-            if epoch != self.epoch():
+            if epoch != self._topology.epoch:
                 raise NotReady("the membership has changed meanwhile")
             yield
 
     @asynccontextmanager
     async def _without_leases(self, path: str, parts: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
-        async with parts, self.recalled(path):
+        async with parts, self._grants.recalled(path):
             yield
 
     @asynccontextmanager
@@ -135,7 +136,7 @@ class PartPinning:
                 missing = await self._missing(slot, doubted)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
             yield
-            self.on_accepted(path, head)
+            self._on_accepted(path, head)
         finally:
             self._parts.release(slot, named)
 
@@ -143,15 +144,15 @@ class PartPinning:
     async def _with_stripes(
         self, path: str, head: Head, stripes: list[PartRef], parts: AbstractAsyncContextManager[None], may_be_lost: bool
     ) -> AsyncIterator[None]:
-        with self.stripes.pinned(self._locate(path)[0], stripes) as asks:
+        with self._stripes.pinned(self._locate(path)[0], stripes) as asks:
             own = (await self._own(path)).head
             named = set(stripes_of(own))
             new = [ask for ask in asks if ask.stripe not in named]
             if new:
-                await self.stripes.admit(new, self._source(path, head, own), may_be_lost=may_be_lost)
+                await self._stripes.admit(new, self._source(path, head, own), may_be_lost=may_be_lost)
             async with parts:
                 for ask in () if may_be_lost else new:
-                    self.stripes.name(ask)
+                    self._stripes.name(ask)
                 yield
 
     async def _own(self, path: str) -> Register:
@@ -163,7 +164,7 @@ class PartPinning:
 
     def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
         """The archive, which may have the body of `head` by now, or still that of `own`."""
-        sources = [source for each in (head, own) if each is not None and (source := self.source(path, each))]
+        sources = [source for each in (head, own) if each is not None and (source := self._in_archive(path, each))]
         if len(sources) < 2:
             return next(iter(sources), None)
         of_head, of_own = sources

@@ -8,9 +8,7 @@ with its record, and a replica that missed the notice asks for it.
 from collections.abc import Iterable
 from functools import partial
 
-from impl.cluster.peers import Peers
-from impl.node.limits import Timing
-from impl.node.topology import Topology
+from impl.node.context import NodeContext
 from impl.protocol.messages import Read, State
 from impl.protocol.tiering import on_confirm, on_quarantine
 from impl.storage.registers import Registers
@@ -37,12 +35,12 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
 class Records:
     """Asks other replicas for their records."""
 
-    def __init__(self, topology: Topology, registers: Registers, peers: Peers, timing: Timing) -> None:
-        self._locate = topology.locate
-        self._reads = topology.read_ids("a")
-        self._registers = registers
-        self._peers = peers
-        self._timing = timing
+    def __init__(self, context: NodeContext) -> None:
+        self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("a")
+        self._registers = context.store.registers
+        self._peers = context.peers
+        self._timing = context.timing
 
     async def ask(self, path: str, node: str) -> None:
         """Copy a node's record of a path, if it answers."""

@@ -6,16 +6,19 @@ requests.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 import msgspec
 import structlog
 
+from impl.background import Job
 from impl.cluster import wire
 from impl.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overloaded, as_ours
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
+from impl.node.context import NodeContext
+from impl.node.replica.grants import Grants
 from impl.node.replica.part_pinning import LOOKS, PartPinning, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
@@ -27,7 +30,6 @@ from impl.storage.digests import digest_of
 from impl.storage.listing import decode_ballots, without_body
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed
-from impl.storage.store import Store
 from impl.trace import Tracer
 
 ACCEPTING_MAX: Final = 1024
@@ -37,18 +39,18 @@ log = structlog.get_logger(__name__)
 Respond = Callable[[Reply], None]
 
 
-class Replica:
+class Replica(Job):
     """This node's acceptors."""
 
-    def __init__(self, store: Store, tracer: Tracer, pinning: PartPinning, total_slots: int) -> None:
-        self.before_reporting: Callable[[], Awaitable[None]] = _at_once
-        self.grant: Callable[[str, str], bool] = lambda path, holder: False
-        self.is_foreign: Callable[[str], bool] = lambda path: False
-        self._store = store
+    def __init__(self, context: NodeContext, pinning: PartPinning, grants: Grants) -> None:
+        self._context = context
+        self._grants = grants
+        self._is_foreign = context.topology.is_foreign
+        self._store = context.store
         self._pinning = pinning
         self._accepting: dict[asyncio.Task[None], None] = {}
-        self._tracer = tracer
-        self._total_slots = total_slots
+        self._tracer = context.tracer
+        self._total_slots = len(context.topology.groups)
 
     def _slot_of(self, path: str) -> int:
         return slot_of(path, self._total_slots)
@@ -81,7 +83,7 @@ class Replica:
         """Accept a head once its parts are here, and its read leases have ended."""
         decide = partial(on_accept, request=request)
         try:
-            if self.is_foreign(request.path):
+            if self._is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
             async with self._pinning.held(request.path, request.head, LOOKS):
                 committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
@@ -157,7 +159,7 @@ class Replica:
             raise NotReady("this node lost its disk, too, and has not caught up")
         event = ""
         if request.after is None:
-            await self.before_reporting()
+            await self._context.quiesce()
             cause = (request.cause,) if request.cause else ()
             event = self._tracer.emit(
                 events.Notify(cause=cause, read=request.read, slots=request.lost, total_slots=self._total_slots)
@@ -166,7 +168,7 @@ class Replica:
         return wire.KnownPage(event, paths, next_after, self._store.registers.floors(request.slots))
 
     def _is_behind(self, path: str) -> bool:
-        if self.is_foreign(path):
+        if self._is_foreign(path):
             return True
         behind = self._store.disks.behind
         return bool(behind) and self._slot_of(path) in behind
@@ -182,7 +184,8 @@ class Replica:
             if (
                 request.holder
                 and not self._store.registers.is_changing(request.path)
-                and self.grant(request.path, request.holder)
+                and self._context.record.is_kept  # a restart recalls leases from the members of the recorded epoch
+                and self._grants.grant(request.path, request.holder)
             ):
                 respond = partial(_with_grant, respond)
             self._report(request, respond, register)
@@ -239,10 +242,6 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
         )
         return msgspec.structs.replace(rows, event=event)
     return rows
-
-
-async def _at_once() -> None:
-    return
 
 
 def failure(error: AmberioError) -> Failure:

@@ -35,9 +35,8 @@ from impl.cluster.wire import DiskGeneration, Hello
 from impl.config.settings import Settings
 from impl.environment import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
-from impl.node.membership.addresses import addresses
 from impl.node.startup.settings_record import Presenting, SettingsRecord
-from impl.node.topology import Topology, topology_of
+from impl.node.topology import Topology, addresses, topology_of
 from impl.protocol.membership import Membership
 from impl.protocol.rejoining import may_count, may_decide
 from impl.storage.records import FIRST
@@ -96,7 +95,7 @@ class Uninitialised:
         self._settings = settings
         self.topology = topology = topology_of(identity, self.epochs)
         node_id, dialled_at = identity.node_id, self._addresses()
-        marks = Marks(node_id, dialled_at, store.watermarks, clock)
+        marks = Marks(node_id, dialled_at, store.watermarks, lambda nodes: False, lambda disks: None)  # only reported
         self.liveness = liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,

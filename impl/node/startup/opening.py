@@ -1,7 +1,7 @@
 """Opens what a node needs before anything else: clock, network, disks, and its trace, completed after a crash."""
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from functools import cached_property
@@ -17,11 +17,12 @@ from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
 from impl.environment import Disk
 from impl.errors import ConfigError, Damaged
-from impl.node.coordinator.rounds import Rounds
+from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
-from impl.node.membership.record import Record
+from impl.node.rounds import Rounds
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.settings_record import SettingsRecord
+from impl.node.topology import MembershipRecord
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.memory import Budget, MemoryDisk
@@ -37,20 +38,6 @@ links from them. The nodes that it needs for a quorum answer sooner, or it could
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
 """Makes a context in which other nodes can reach an uninitialised node."""
-
-
-@dataclass(frozen=True)
-class Opened:
-    """The open resources of a node; `directories` maps a slot to the directory of its disk, `bodies` holds parts."""
-
-    store: Store
-    directories: Sequence[Path]
-    bodies: Disk
-    tracer: Tracer
-    rounds: Rounds
-    room: Room
-    locks: ExitStack
-    record: Record
 
 
 @dataclass(frozen=True)
@@ -86,8 +73,8 @@ class _Start:
         return {place.path: self.environment.disk_at(place.path) for place in self.me.disks}
 
     @cached_property
-    def record(self) -> Record:
-        return Record(self.disks, self.cluster.first_membership)
+    def record(self) -> MembershipRecord:
+        return MembershipRecord(self.disks, self.cluster.first_membership)
 
     @cached_property
     def agreed(self) -> SettingsRecord:
@@ -101,7 +88,7 @@ async def open_node(
     environment: NodeEnvironment,
     receive: Receive,
     may_migrate: bool,
-) -> Opened:
+) -> NodeContext:
     """Open the disks of a node and complete its last trace; on an error, everything is closed again.
 
     Raises ConfigError if a disk cannot be used, DiskFull.
@@ -131,7 +118,20 @@ async def open_node(
             "this node keeps its data in memory only, and loses it when it stops",
             disk_generation=store.records.disk_generation,
         )
-    return Opened(store, store.disks.directories, bodies, tracer, rounds, room, locks, start.record)
+    identity = NodeIdentity(node_id, store.records.incarnation, cluster.cluster_id, agreed_values(settings))
+    return NodeContext(
+        settings,
+        environment,
+        identity,
+        store=store,
+        directories=store.disks.directories,
+        bodies=bodies,
+        room=room,
+        rounds=rounds,
+        record=start.record,
+        tracer=tracer,
+        locks=locks,
+    )
 
 
 def _lock(start: _Start) -> ExitStack:

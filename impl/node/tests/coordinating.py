@@ -5,17 +5,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import cast
+from unittest.mock import AsyncMock
 
-from impl.cluster.peers import OnReply, Peers
-from impl.environment import Clock, RealRandom
+from impl.cluster.peers import OnReply
+from impl.environment import Clock
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, ReplicaSet
+from impl.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.coordinator.rounds import Rounds
-from impl.node.limits import Timing
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
-from impl.node.tests.rig import seen_by
+from impl.node.rounds import Rounds
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import READ
 from impl.protocol.messages import Failure, Reply, Request, State
 from impl.storage.tests.rig import Remembering, opened
@@ -36,6 +36,8 @@ class Others:
 
     def __init__(self) -> None:
         self.requests: list[Request] = []
+        self.deletions: list[tuple[str, Ballot]] = []
+        self.not_ready: str | None = None
         self._waiting: dict[str, OnReply] = {}
 
     def start(self, nodes: Sequence[str], request: Request, timeout_s: float, on_reply: OnReply) -> None:
@@ -60,16 +62,20 @@ async def coordinating(
         await rounds.open()
         yield (
             Coordinator(
-                seen_by("n1", group),
-                store.registers,
+                context_of(
+                    topology=seen_by("n1", group),
+                    registers=store.registers,
+                    rounds=rounds,
+                    not_ready=lambda: others.not_ready,
+                    knows_its_claims=lambda: True,
+                    peers=others,
+                    tracer=Remembering(),
+                    clock=clock or LoopClock(),
+                ),
                 cast(Replica, Silent()),
                 cast(PartPinning, None),
-                rounds,
-                cast(Peers, others),
-                tracer=Remembering(),
-                clock=clock or LoopClock(),
-                random=RealRandom(),
-                timing=Timing(),
+                check_unfinished=AsyncMock(),
+                on_deleted=lambda path, ballot: others.deletions.append((path, ballot)),
             ),
             others,
         )

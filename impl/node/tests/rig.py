@@ -1,10 +1,40 @@
 """A cluster for tests of a node's parts, in which every slot has the same replica set."""
 
+from types import SimpleNamespace
+from typing import Any, cast
+
 from impl.cluster.handshake import NodeIdentity
+from impl.config.file import settings_of
+from impl.environment import RealClock, RealRandom
 from impl.model import ReplicaSet
+from impl.node.context import Fence, Load, NodeContext
+from impl.node.limits import Timing
 from impl.node.topology import Topology
+from impl.trace import NoTrace
+
+_NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/unused"}]}
+SETTINGS = settings_of(
+    {"initial_cluster": {"nodes": [_NODE]}, "auth": {"cluster_secret": "a-secret-for-tests"}}, {}, ""
+)
 
 
 def seen_by(node_id: str, group: ReplicaSet, slots: int = 1) -> Topology:
     """The cluster as one of its nodes sees it."""
     return Topology(NodeIdentity(node_id, 1, "c0ffee"), group.nodes, [group] * slots)
+
+
+def context_of(**parts: Any) -> NodeContext:
+    """A context with only these parts or their doubles, and defaults. The parts of a store may be given by name."""
+    defaults = {
+        "settings": SETTINGS,
+        "store": SimpleNamespace(**parts),
+        "clock": RealClock(),
+        "random": RealRandom(),
+        "tracer": NoTrace(),
+        "timing": Timing(),
+        "fence": Fence(),
+        "load": Load(RealClock()),
+        "liveness": SimpleNamespace(by_preference=tuple),
+        "room": SimpleNamespace(full=()),
+    }
+    return cast(NodeContext, SimpleNamespace(**defaults | parts))

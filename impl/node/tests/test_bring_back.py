@@ -13,11 +13,10 @@ from impl.archive.tests.rig import Chance, Clock
 from impl.errors import Overloaded
 from impl.model import NO_BALLOT, Head, PartRef, ReplicaSet, Stored
 from impl.node.coordinator.coordinator import Chosen
-from impl.node.coordinator.uploads import BodySource
 from impl.node.node import BRING_BACK_ATTEMPTS, Node, Requests, Written
-from impl.node.tests.rig import seen_by
+from impl.node.parts.uploads import BodySource
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import Change, Condition, apply
-from impl.trace import NoTrace
 
 PATH: Final = "bucket/key"
 GROUP: Final = ReplicaSet(("n1",), 1)
@@ -106,10 +105,12 @@ class Tiering:
 
 
 def node(register: Register, bodies: Bodies, lags: bool = False) -> Node:
-    """A node as in start.py, with only those parts that its writes need."""
+    """A node with only those parts that its writes need."""
     of_writes: list[Any] = [register, register, None, bodies, None]
-    tiering, status = cast(Any, Tiering(register, lags)), cast(Any, None)
-    return Node(seen_by("n1", GROUP), Requests(*of_writes), tiering, status, NoTrace(), clock=Clock(), random=Chance())
+    tiering = cast(Any, Tiering(register, lags))
+    return Node(
+        context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=Chance()), Requests(*of_writes), tiering
+    )
 
 
 def write(node: Node, operation: str, condition: Condition) -> Written:

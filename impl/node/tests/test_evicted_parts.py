@@ -8,11 +8,11 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.environment import RealClock
 from impl.errors import ArchiveCorrupted, ChecksumMismatch, NotReady
 from impl.model import NO_BALLOT, NULL_VERSION, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet
-from impl.node.coordinator.uploads import Source
+from impl.node.parts.uploads import Source
 from impl.node.replica.part_pinning import PartPinning
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import on_accept
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept
@@ -40,8 +40,10 @@ class Replica:
         self.here: set[str] = set()
         self._world = world
         itself = cast(Any, self)
-        self._pinning = PartPinning(itself, itself, itself, lambda path: (0, GROUP), RealClock())
-        self._pinning.source = world.source
+        context = context_of(topology=seen_by("n1", GROUP), registers=self, parts=self)
+        self._pinning = PartPinning(
+            context, itself, itself, itself, in_archive=world.source, on_accepted=lambda path, head: None
+        )
 
     async def read(self, path: str) -> Register:
         return self.register

@@ -4,23 +4,20 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
-from impl.cluster.peers import Peers
-from impl.environment import RealClock
 from impl.errors import AmberioError
 from impl.model import Ballot
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
-from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
 from impl.node.tests.coordinating import GROUP, Others, Silent, run
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import READ, Change
 from impl.protocol.messages import Accept, Prepare, State
 from impl.tests.waiting import until
-from impl.trace import NoTrace
 
 
 def test_promises_of_a_quorum_are_followed_by_a_proposal(tmp_path: Path) -> None:
@@ -36,7 +33,7 @@ def test_promises_of_a_quorum_are_followed_by_a_proposal(tmp_path: Path) -> None
 def test_a_promise_from_before_a_disk_was_lost_is_not_counted_with_one_from_after(tmp_path: Path) -> None:
     async def story(coordinator: Coordinator, others: Others) -> None:
         others.promise("n2")
-        coordinator.forget_replies()
+        coordinator._fence.advance()
         others.promise("n3")
         await until(lambda: len(others.requests) == 2)
         assert isinstance(others.requests[1], Prepare)
@@ -56,19 +53,16 @@ def test_a_read_is_not_decided_by_a_report_from_before_a_disk_was_lost(is_lost: 
     async def main() -> None:
         others, coordinator = Others(), SimpleNamespace(run=in_full_round)
         reader = Reader(
-            seen_by("n1", GROUP),
+            context_of(topology=seen_by("n1", GROUP), peers=others),
             cast(Replica, Silent()),
             cast(Coordinator, coordinator),
-            cast(Peers, others),
-            NoTrace(),
-            clock=RealClock(),
-            timing=Timing(),
+            Mock(),
         )
         reading = asyncio.ensure_future(reader.known("p"))
         await until(lambda: others.requests)
         others.answer("n2", State(claimed, claimed, None))
         if is_lost:
-            reader.forget_replies()
+            reader._fence.advance()
         others.answer("n3", State(claimed, claimed, None))
         assert (await reading).accepted == (found if is_lost else claimed)
 
@@ -77,7 +71,7 @@ def test_a_read_is_not_decided_by_a_report_from_before_a_disk_was_lost(is_lost: 
 
 def test_a_node_that_must_not_coordinate_yet_gives_the_reason(tmp_path: Path) -> None:
     async def story(coordinator: Coordinator, others: Others) -> None:
-        coordinator.not_ready = lambda: "n3 must learn of it first"
+        others.not_ready = "n3 must learn of it first"
         with pytest.raises(AmberioError, match="n3 must learn of it first"):
             await coordinator.run("q", READ)
 
@@ -88,8 +82,7 @@ def test_a_deletion_is_reported_once_a_write_quorum_has_accepted_it(tmp_path: Pa
     """Lists skip paths reported as deleted, so from then on every read must find the deletion (spec: Learn)."""
 
     async def story(coordinator: Coordinator, others: Others) -> None:
-        reported: list[tuple[str, Ballot]] = []
-        coordinator.on_deleted = lambda path, ballot: reported.append((path, ballot))
+        reported = others.deletions
         others.promise("n2")
         others.promise("n3")
         await until(lambda: len(others.requests) == 2)

@@ -9,10 +9,10 @@ from impl.archive.tests.rig import Clock
 from impl.config.tiers import ArchiveSettings, ScanSettings
 from impl.errors import ArchiveUnavailable, NotInArchive
 from impl.model import NO_BALLOT, Head, ReplicaSet
-from impl.node.cache.importer import PROGRESS_PATH, Importer, Progress, no_bucket
+from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket, Progress, no_bucket
 from impl.node.cache.tier import Tier
 from impl.node.coordinator.coordinator import Chosen
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import Change, Condition, apply
 
 WAIT_S: Final = 20.0
@@ -60,17 +60,16 @@ class Bucket:
         return Archived(key, 1, f"etag of {key}", 0, "text/plain", {}, None)
 
 
-def importer_of(cluster: Cluster, tier: Tier, page_size: int) -> Importer:
+def importer_of(cluster: Cluster, tier: Tier, page_size: int, on_bucket: OnBucket = no_bucket) -> Importer:
     """An importer into these registers."""
     of_cluster: Any = cluster
     return Importer(
-        seen_by("n1", ReplicaSet(("n1",), 1)),
+        context_of(topology=seen_by("n1", ReplicaSet(("n1",), 1)), liveness=of_cluster, clock=Clock()),
         tier,
         of_cluster,
         of_cluster,
         scan=ScanSettings(enabled=True, page_size=page_size),
-        liveness=of_cluster,
-        clock=Clock(),
+        on_bucket=on_bucket,
     )
 
 
@@ -78,7 +77,7 @@ async def imported(cluster: Cluster, bucket: Bucket) -> Importer:
     """Run an importer to its end, and close it."""
     tier = Tier(cast(Archive, bucket), ArchiveSettings(kind="s3", mode="write_back"))
     importer = importer_of(cluster, tier, PAGE_SIZE)
-    importer.start(no_bucket)
+    importer.start()
     try:
         async with asyncio.timeout(WAIT_S):
             while not importer.progress.is_done:  # noqa: ASYNC110

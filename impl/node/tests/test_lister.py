@@ -13,11 +13,9 @@ from impl.cluster.wire import Scan
 from impl.errors import NotReady
 from impl.model import Ballot, Head, Register, ReplicaSet, Rows, slot_of
 from impl.node.coordinator.lister import Lister
-from impl.node.limits import Timing
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.node.topology import Topology
 from impl.protocol.placement import Site, place
-from impl.trace import NoTrace
 
 NODE = "n1"
 HEAD = Head(1, False, "e", 0, "text/plain", 0, b"", (), ())
@@ -53,7 +51,7 @@ class OneStore:
 def lister(paths: Sequence[str]) -> Lister:
     unused: Any = SimpleNamespace()
     store: Any = OneStore(paths)
-    return Lister(seen_by(NODE, ReplicaSet((NODE,), 1)), store, unused, unused, NoTrace(), timing=Timing())
+    return Lister(context_of(topology=seen_by(NODE, ReplicaSet((NODE,), 1)), queries=store, peers=unused), unused)
 
 
 async def every_path(of: Lister, prefix: str, limit: int) -> list[str]:
@@ -95,7 +93,7 @@ def test_a_page_of_a_large_cluster_is_one_round_trip_with_little_more_than_its_o
     store: Any = stores[NODE]
     peers: Any = SimpleNamespace(scan=scan)
     topology = Topology(NodeIdentity(NODE, 1, "c0ffee"), nodes, groups)
-    listing = Lister(topology, store, peers, peers, NoTrace(), timing=Timing())
+    listing = Lister(context_of(topology=topology, queries=store, peers=peers), peers)
     page = asyncio.run(listing.page("", 1000, None, include_deleted=False))
     assert [path for path, _ in page.items] == paths[:1000]
     assert len(sent) == len(nodes) - 1
@@ -112,7 +110,7 @@ def test_a_list_does_not_count_what_a_replica_reported_before_its_disk_was_lost(
         store = before.pop() if before else others_then
         rows = await store.scan(scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones)
         if store is others_first:
-            listing.forget_replies()
+            listing._fence.advance()
         return rows
 
     async def head(path: str) -> None:
@@ -122,6 +120,6 @@ def test_a_list_does_not_count_what_a_replica_reported_before_its_disk_was_lost(
     peers: Any = SimpleNamespace(scan=scan)
     reader: Any = SimpleNamespace(head=head)
     group = ReplicaSet((NODE, "n2", "n3"), 2)
-    listing = Lister(seen_by(NODE, group), store, reader, peers, NoTrace(), timing=Timing())
+    listing = Lister(context_of(topology=seen_by(NODE, group), queries=store, peers=peers), reader)
     page = asyncio.run(listing.page("", 10, None, include_deleted=True))
     assert [path for path, _ in page.items] == ["a"]

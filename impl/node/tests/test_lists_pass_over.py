@@ -15,10 +15,8 @@ from impl.errors import PeerError
 from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
 from impl.node.coordinator.lister import READ_CONCURRENCY, SCAN_LIMIT_MAX, Lister
 from impl.node.coordinator.reader import Reader
-from impl.node.limits import Timing
 from impl.node.replica.deletions import DeletionAgreement
-from impl.node.tests.rig import seen_by
-from impl.trace import NoTrace
+from impl.node.tests.rig import context_of, seen_by
 
 NODES: Final = ("n1", "n2", "n3")
 GROUP: Final = ReplicaSet(NODES, 2)
@@ -149,7 +147,7 @@ async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
     """Let lists of this node skip its chosen tombstones; if it `is_hasty`, all of them, without asking the others."""
     store, peers = replicas.stores[node], cast(Peers, replicas)
     clock: Any = SimpleNamespace(sleep=lambda _: asyncio.sleep(0))
-    agreement = DeletionAgreement(seen_by(node, GROUP), store, peers, clock=clock, timing=Timing())
+    agreement = DeletionAgreement(context_of(topology=seen_by(node, GROUP), queries=store, peers=peers, clock=clock))
     if is_hasty:
         await store.agree_on_deletions(await store.fresh_deletions("", 100))
     await agreement.look()
@@ -158,7 +156,7 @@ async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
 async def all_pages(replicas: Replicas, node: str) -> set[str]:
     """The paths that this node lists, two a page."""
     store, reader, peers = replicas.stores[node], cast(Reader, replicas), cast(Peers, replicas)
-    lister = Lister(seen_by(node, GROUP), store, reader, peers, NoTrace(), timing=Timing())
+    lister = Lister(context_of(topology=seen_by(node, GROUP), queries=store, peers=peers), reader)
     found, after = set(), None
     while True:
         page = await lister.page("", 2, after, include_deleted=False)
@@ -217,7 +215,9 @@ def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:
 
     async def story() -> set[str]:
         store: Any = Store([DELETED] * 3, 0)
-        agreement = DeletionAgreement(seen_by("n1", GROUP), store, peers, clock=clock, timing=Timing())
+        agreement = DeletionAgreement(
+            context_of(topology=seen_by("n1", GROUP), queries=store, peers=peers, clock=clock)
+        )
         for path, row in store.rows.items():
             agreement.chosen(path, row.accepted)
         await agreement.until_chosen()
@@ -233,13 +233,13 @@ def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:
 def test_a_deletion_is_not_marked_because_of_a_reply_from_before_a_disk_was_lost(is_lost: bool) -> None:
     async def lacking(node: str, deletions: list[tuple[str, Ballot]], timeout_s: float) -> list[str]:
         if is_lost:
-            agreement.forget_replies()
+            agreement._fence.advance()
         return []
 
     store: Any = Store([DELETED], 0)
     peers: Any = SimpleNamespace(lacking=lacking, report_chosen=lambda node, deletions: None)
     clock: Any = SimpleNamespace(sleep=lambda _: asyncio.sleep(0))
-    agreement = DeletionAgreement(seen_by("n1", GROUP), store, peers, clock=clock, timing=Timing())
+    agreement = DeletionAgreement(context_of(topology=seen_by("n1", GROUP), queries=store, peers=peers, clock=clock))
     asyncio.run(agreement.look())
     assert bool(store.agreed) != is_lost
 
@@ -252,6 +252,6 @@ def test_a_deletion_on_a_node_that_has_lost_the_slot_does_not_count() -> None:
     topology = seen_by("n1", GROUP)
     topology.epoch, topology.nodes = 3, ["n0", *NODES]
     reader, peers = cast(Reader, replicas), cast(Peers, replicas)
-    lister = Lister(topology, replicas.stores["n1"], reader, peers, NoTrace(), timing=Timing())
+    lister = Lister(context_of(topology=topology, queries=replicas.stores["n1"], peers=peers), reader)
     page = asyncio.run(lister.page("", 10, None, include_deleted=False))
     assert page.items or replicas.read, "it is left out, though nothing has had the deletion chosen"

@@ -16,9 +16,8 @@ from impl.cluster.wire import Scan
 from impl.errors import NotReady
 from impl.model import Head, ReplicaSet, Rows
 from impl.node.coordinator.lister import Lister, Listing, Objects, summarised
-from impl.node.limits import Timing
 from impl.node.replica.replica import respond_to_scan
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.node.tests.test_lister import NODE
 from impl.storage.sqlite import scans as entries
 from impl.storage.store import Store
@@ -44,7 +43,7 @@ async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple
             raise NotReady("it is down")
         scans.append(scan)
         if forgets and len(scans) == 1:
-            lister.forget_replies()
+            lister._fence.advance()
         rows = await respond_to_scan(stores[1].queries, NoTrace(), scan)
         return msgspec.msgpack.decode(msgspec.msgpack.encode(rows), type=Rows)
 
@@ -58,7 +57,7 @@ async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple
     )
     reader: Any = SimpleNamespace(head=read)
     topology = seen_by(NODE, ReplicaSet((NODE, "n2", "n3"), 2))
-    lister = Lister(topology, stores[0].queries, reader, peers, NoTrace(), timing=Timing())
+    lister = Lister(context_of(topology=topology, queries=stores[0].queries, peers=peers), reader)
     objects = await lister.objects("b/", limit, None)
     count = len(scans)
     return objects, await lister.page("b/", limit, None, include_deleted=False), count

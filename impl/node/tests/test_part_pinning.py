@@ -7,16 +7,17 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import cast
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import msgspec
 
 from impl.environment import RealClock, RealDisk
 from impl.errors import ChecksumMismatch, DiskFull
 from impl.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version
-from impl.node.coordinator.uploads import Source, Uploads
+from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
+from impl.node.tests.rig import context_of
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Failure, Reply, State
 from impl.protocol.tiering import on_confirm, on_invalidate
@@ -90,8 +91,12 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         parts = PartStore(Layout(directory), RealDisk())
         others = Others(parts)
 
-        pinning = PartPinning(store.registers, parts, cast(Uploads, others), lambda path: (SLOT, GROUP), RealClock())
-        replica = Replica(store, Remembering(), pinning, SLOT + 1)
+        topology = Mock(locate=lambda path: (SLOT, GROUP), groups=[GROUP] * (SLOT + 1), is_foreign=lambda path: False)
+        context = context_of(topology=topology, store=store, parts=parts, tracer=Remembering())
+        pinning = PartPinning(
+            context, cast(Uploads, others), Mock(), Mock(), in_archive=lambda path, head: None, on_accepted=Mock()
+        )
+        replica = Replica(context, pinning, Mock())
         yield Node(store, parts, others, replica)
         await replica.close()
         await parts.close()

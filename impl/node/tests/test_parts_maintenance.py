@@ -10,23 +10,22 @@ from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, cast
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
 
 from impl import metrics
 from impl.archive.tests.rig import Clock
-from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NeverWritten
 from impl.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
 from impl.node.cache import evictor
 from impl.node.cache.evictor import Evictor
 from impl.node.coordinator.lister import Lister
-from impl.node.coordinator.uploads import Uploads
-from impl.node.limits import Timing
 from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
-from impl.node.tests.rig import seen_by
+from impl.node.parts.uploads import Uploads
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
 from impl.storage.layout import MultiDiskLayout
@@ -87,28 +86,27 @@ class Node:
     not_archived: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
-        self.uploads = Uploads("n1", self.parts, cast(Peers, self.other), timing=Timing(), object_bytes_max=1 << 30)
+        self.uploads = Uploads(
+            context_of(parts=self.parts, peers=self.other, topology=seen_by("n1", GROUP, SLOTS)),
+            Mock(),
+            object_bytes_max=1 << 30,
+        )
         topology, lister = seen_by("n1", GROUP, SLOTS), cast(Lister, NoUploads())
         self.collector = GarbageCollector(
-            topology,
-            self.store,
-            self.parts,
+            context_of(topology=topology, store=self.store, parts=self.parts, clock=self.clock),
             self.uploads,
             lister,
-            clock=self.clock,
             grace_s=GRACE_S,
-            evicts=False,
+            end_uploads=AsyncMock(),
         )
         self.scrubber = Scrubber(
-            topology, self.store, self.parts, self.uploads, clock=self.clock, bytes_per_s=PART_BYTES
+            context_of(topology=topology, store=self.store, parts=self.parts, clock=self.clock),
+            self.uploads,
+            bytes_per_s=PART_BYTES,
         )
         self.evictor = Evictor(
-            topology,
-            self.store,
-            self.parts,
+            context_of(topology=topology, store=self.store, parts=self.parts, tracer=Remembering(), clock=self.clock),
             lister,
-            Remembering(),
-            clock=self.clock,
             above_bytes=1,
             is_held=self.is_held,
         )

@@ -3,16 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final
 
-from impl.cluster.peers import Peers
 from impl.config.tiers import ArchiveSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
 from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
-from impl.node.limits import Timing
 from impl.node.replica.records import Records, take_over
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.messages import Read, State
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting, head, opened
@@ -64,10 +62,15 @@ async def until_nothing_waits(store: Store) -> None:
 def write_back(store: Store, others: Others, rooms: Any = None) -> WriteBackScheduler:
     """An WriteBackScheduler as in start.py; without `rooms`, it must not get as far as the archive."""
     given: Any = others
-    records = Records(seen_by("n1", GROUP), store.registers, cast(Peers, others), Timing())
+    records = Records(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     settings = ArchiveSettings(kind="directory", mode="write_back")
     return WriteBackScheduler(
-        seen_by("n1", GROUP), settings, store, rooms, rooms, records, reach=rooms, liveness=given, clock=given
+        context_of(topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
+        settings,
+        rooms,
+        rooms,
+        records,
+        reach=rooms,
     )
 
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock, call
 
 from impl.model import Quarantine, ReplicaSet
 from impl.node.cache.refusals import Refusals
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 
 
 def test_a_head_that_meets_a_bug_does_not_keep_later_ones_from_being_retried() -> None:
@@ -13,5 +13,9 @@ def test_a_head_that_meets_a_bug_does_not_keep_later_ones_from_being_retried() -
     store = Mock(queries=Mock(quarantined=AsyncMock(side_effect=[[("a", why), ("b", why)], []])))
     shipper = Mock(ship=AsyncMock(side_effect=[ValueError("a bug"), None]))
     topology, liveness = seen_by("n1", ReplicaSet(("n1",), 1)), Mock(first_live=lambda _: "n1")
-    asyncio.run(Refusals(topology, Mock(), store, shipper, Mock(), liveness=liveness, clock=Mock()).retry_due())
+    asyncio.run(
+        Refusals(
+            context_of(topology=topology, store=store, peers=Mock(), liveness=liveness, clock=Mock()), Mock(), shipper
+        ).retry_due()
+    )
     assert shipper.ship.mock_calls == [call("a"), call("b")]

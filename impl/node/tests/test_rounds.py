@@ -7,8 +7,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from impl.model import NO_BALLOT, Ballot
-from impl.node.coordinator import rounds as rounds_module
-from impl.node.coordinator.rounds import Rounds
+from impl.node import rounds as rounds_module
+from impl.node.rounds import Rounds
 
 
 class Reserving:

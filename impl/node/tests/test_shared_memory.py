@@ -3,8 +3,7 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import cast
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from hypothesis import given, settings
@@ -12,12 +11,11 @@ from hypothesis import strategies as st
 
 from impl.budget import Budget, Loan
 from impl.client import CLIENT, Client
-from impl.cluster.peers import Peers
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
-from impl.node.coordinator.uploads import Uploads
 from impl.node.limits import BEHIND_BYTES_MAX, Memory, Timing
-from impl.storage.parts import PartStore
+from impl.node.parts.uploads import Uploads
+from impl.node.tests.rig import context_of, seen_by
 from impl.tests.waiting import run_in_idle_time
 
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
@@ -76,10 +74,8 @@ class Body:
 
 def uploads(replicas: Replicas, memory: Memory, node: str = "n1") -> Uploads:
     return Uploads(
-        node,
-        cast(PartStore, replicas),
-        cast(Peers, replicas),
-        timing=Timing(request_s=WAIT_S),
+        context_of(topology=seen_by(node, GROUP), parts=replicas, peers=replicas, timing=Timing(request_s=WAIT_S)),
+        Mock(),
         object_bytes_max=1 << 40,
         memory=memory,
     )
@@ -158,7 +154,7 @@ def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: lis
         if stored.body is None:
             assert b"".join(replicas.kept[ref.digest] for ref in stored.parts) == b"".join(chunks)
 
-    with patch.multiple("impl.node.coordinator.cutting", PART_BYTES=100, CUT_BYTES_MIN=60):
+    with patch.multiple("impl.node.parts.cutting", PART_BYTES=100, CUT_BYTES_MIN=60):
         run(story)
 
 

@@ -16,20 +16,19 @@ from impl.config.storage import BodySettings
 from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.model import Code, PartRef, ReplicaSet
-from impl.node.erasure import gathering, repairer
+from impl.node.erasure import gathering
 from impl.node.erasure.calls import Ask, Call, FindShards, Found, Listed
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.repairer import Pace, Repairer
-from impl.node.erasure.schedule import Schedule
 from impl.node.erasure.stripes import Stripes
 from impl.node.erasure.totals import Totals
-from impl.node.tests.rig import seen_by
+from impl.node.maintenance import stripe_repairer as repairer
+from impl.node.maintenance.stripe_repairer import Pace, Repairer, Schedule
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.membership import founded
 from impl.protocol.placement import Site
 from impl.protocol.striping import Copy
 from impl.storage.parts import sha256
-from impl.trace import NoTrace
 
 RS, LRC = Code(4, 0, 2, "isa_l_cauchy"), Code(6, 2, 2, "isa_l_vandermonde")
 
@@ -49,8 +48,8 @@ class Cluster(Holders):
         self.fetched: list[Shard] = []
         self.garbage: set[PartRef] = set()
         self.totals = Totals()
-        self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), on_damage=lambda *_: None))
-        self.stripes = Stripes(self, self.homes, epochs, Totals(), tracer=NoTrace(), wait_s=60)
+        self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), damaged={}, on_damage=lambda *_: None))
+        self.stripes = Stripes(context_of(epochs=epochs), self, self.homes, Totals())
 
     @property
     def nodes(self) -> list[str]:
@@ -95,7 +94,7 @@ class Cluster(Holders):
         due: Any = SimpleNamespace(among=denials, run_if_due=lambda one_pass: one_pass(), first_live=min)
         topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), Pace(RealClock(), 2**40)
         one = Repairer(
-            topology, self, self.homes, due, self.totals, schedule=due, pace=pace, liveness=due, tracer=NoTrace()
+            context_of(topology=topology, liveness=due), self, self.homes, due, self.totals, schedule=due, pace=pace
         )
         asyncio.run(one.look())
         return one.report.left

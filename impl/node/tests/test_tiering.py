@@ -2,18 +2,17 @@
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any, Final, cast
+from typing import Any, Final
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from impl.archive.interface import Archive
-from impl.background import BackgroundTask
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
 from impl.node.cache import tiering
 from impl.node.cache.tier import Tier
-from impl.node.cache.tiering import Exchange, Tiering
+from impl.node.cache.tiering import Tiering
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import Known
 from impl.protocol.change import Change, Result
@@ -36,17 +35,22 @@ class Room:
         self._closed.append(self._name)
 
 
+def _context() -> MagicMock:
+    context = MagicMock()
+    context.store.registers.backlog.registers = 0
+    return context
+
+
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
-    """A Tiering as in start.py, with only those parts that have to be closed."""
-    absent: Any = SimpleNamespace()
-    archive, write_back, fetcher, importer = (
+    """A Tiering with only those parts that have to be closed."""
+    parts: list[Any] = [
         Room(name, closed, is_silent=is_silent and name == "archive")
         for name in ("archive", "archivist", "fetcher", "importer")
-    )
-    tasks = [BackgroundTask("shipping", absent, absent, waits_first=True)]
-    exchange: list[Any] = [absent, write_back, absent, absent, fetcher, absent, importer, tasks]
-    tier = Tier(cast(Archive, archive), ArchiveSettings())
-    return Tiering(tier, Exchange(*exchange), absent, absent, absent)
+    ]
+    archive, write_back, fetcher, importer = parts
+    built = Tiering(_context(), Mock(tier=Tier(archive, ArchiveSettings())), fetcher, Mock(), importer, Mock())
+    built._write_back = write_back
+    return built
 
 
 def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -100,9 +104,9 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
     async def story() -> None:
         absent: Any = SimpleNamespace()
         refusing: Any = Refusing(error, is_of_object)
-        exchange: list[Any] = [refusing, absent, refusing, absent, absent, absent, absent, []]
         tier = Tier(absent, ArchiveSettings(kind="s3", mode="write_through"))
-        tiering = Tiering(tier, Exchange(*exchange), absent, absent, absent)
+        tiering = Tiering(_context(), Mock(tier=tier), absent, Mock(through=refusing.through), absent, absent)
+        tiering.refusals = refusing
         result = Result(HEAD, "applied", None)
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)
 

@@ -11,10 +11,9 @@ import pytest
 from impl.archive.tests.rig import Clock
 from impl.errors import DiskFull
 from impl.model import NO_BALLOT, Ballot, ReplicaSet
-from impl.node.limits import Timing
 from impl.node.maintenance.tombstone_collector import TombstoneCollector
 from impl.node.replica.replica import Replica
-from impl.node.tests.rig import seen_by
+from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.queries import RowPage
@@ -45,11 +44,11 @@ def test_one_that_fails_keeps_no_other_from_being_forgotten(
                 return await apply(path, *step)
 
             monkeypatch.setattr(store.registers, "apply", fail)
-            assert await collector.collect() == 0, "they are young"
+            assert await collector.look() == 0, "they are young"
             clock.s += GRACE_S
-            assert await collector.collect() == 2
+            assert await collector.look() == 2
             monkeypatch.setattr(store.registers, "apply", apply)
-            assert await collector.collect() == 1
+            assert await collector.look() == 1
 
     asyncio.run(story())
 
@@ -68,10 +67,10 @@ def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_t
                 await _delete(store, "a", 3)
                 return rows
 
-            await collector.collect()
+            await collector.look()
             clock.s += GRACE_S
             monkeypatch.setattr(store.queries, "tombstones", scan_and_delete)
-            assert await collector.collect() == 0
+            assert await collector.look() == 0
 
     asyncio.run(story())
 
@@ -84,7 +83,12 @@ async def _delete(store: Store, path: str, generation: int) -> None:
 
 def _collector(store: Store, clock: Clock) -> TombstoneCollector:
     unused: Any = None
-    replica = Replica(store, Remembering(), unused, 1)
-    return TombstoneCollector(
-        seen_by("n1", ALONE), store, replica, unused, clock=clock, timing=Timing(), grace_s=GRACE_S
+    context = context_of(
+        topology=seen_by("n1", ALONE),
+        store=store,
+        peers=unused,
+        clock=clock,
+        tracer=Remembering(),
+        is_epoch_final=lambda: True,
     )
+    return TombstoneCollector(context, Replica(context, unused, unused), grace_s=GRACE_S, may_forget=lambda: True)

@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import cast
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
-from impl.cluster.peers import Peers
 from impl.errors import (
     AmberioError,
     ChecksumMismatch,
@@ -18,9 +17,9 @@ from impl.errors import (
     ReplacedMeanwhile,
 )
 from impl.model import Head, PartRef, ReplicaSet, Version
-from impl.node.coordinator.uploads import Uploads, unless_replaced
-from impl.node.limits import Timing
-from impl.storage.parts import PartStore, sha256
+from impl.node.parts.uploads import Uploads, unless_replaced
+from impl.node.tests.rig import context_of, seen_by
+from impl.storage.parts import sha256
 
 PART = b"the bytes of a part"
 REF = PartRef(sha256([PART]), len(PART))
@@ -67,7 +66,9 @@ class Others:
 
 
 def read(parts: Parts, others: Others, group: ReplicaSet = GROUP) -> bytes:
-    uploads = Uploads("n1", cast(PartStore, parts), cast(Peers, others), timing=Timing(), object_bytes_max=1 << 30)
+    uploads = Uploads(
+        context_of(parts=parts, peers=others, topology=seen_by("n1", group)), Mock(), object_bytes_max=1 << 30
+    )
 
     async def whole() -> bytes:
         return b"".join([bytes(piece) async for piece in uploads.read(0, group, HEAD, 0, len(PART))])
@@ -117,7 +118,9 @@ def test_bytes_that_are_gone_with_the_head_that_named_them_are_no_damage(
     now: Head | None, raises: type[AmberioError]
 ) -> None:
     uploads = Uploads(
-        "n1", cast(PartStore, Parts(MISSING)), cast(Peers, Others()), timing=Timing(), object_bytes_max=1 << 30
+        context_of(parts=Parts(MISSING), peers=Others(), topology=seen_by("n1", ReplicaSet(("n1",), 1))),
+        Mock(),
+        object_bytes_max=1 << 30,
     )
 
     async def look(path: str) -> Head | None:

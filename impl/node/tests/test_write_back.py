@@ -10,6 +10,7 @@ from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
 from impl.node.cache import write_back as archiving
+from impl.node.cache.write_back import Places
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
 from impl.protocol.tiering import on_confirm, on_finalize
 from impl.storage.store import Store
@@ -173,3 +174,21 @@ def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(
         assert here.looked_at == [*"abcde"]
 
     run(tmp_path, story)
+
+
+def test_a_place_is_in_use_from_when_it_is_taken_until_it_is_given_back() -> None:
+    async def story() -> None:
+        places = Places(2)
+        assert places.taken == 0
+        async with places:
+            await places.acquire()
+            waiting = asyncio.create_task(places.acquire())
+            await asyncio.sleep(0)
+            assert places.taken == 2, "who waits has none"
+            places.release()
+            await waiting
+            assert places.taken == 2
+            places.release()
+        assert places.taken == 0
+
+    asyncio.run(story())

@@ -5,16 +5,12 @@ import atexit
 import msgspec
 
 from impl.access.credentials import Credentials, KeyRing
-from impl.config.file import settings_of
 from impl.environment import Clock, RealClock, RealRandom
 from impl.node.interface import ObjectNode
+from impl.node.tests.rig import SETTINGS
 from impl.server.services import Services
 from impl.workers.pool import WorkerPool
 
-_NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/unused"}]}
-SETTINGS = settings_of(
-    {"initial_cluster": {"nodes": [_NODE]}, "auth": {"cluster_secret": "a-secret-for-tests"}}, {}, ""
-)
 WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
 """Shared by all tests, as a worker takes seconds to import pyiceberg."""
 atexit.register(WORKERS.terminate)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from impl.errors import InvalidArgument
 from impl.model import NO_BALLOT, Register, present
-from impl.node.startup.running import NodeRuntime
+from impl.node.runtime import NodeRuntime
 from impl.storage.digests import path_hash
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features.workload import FeatureWorkload

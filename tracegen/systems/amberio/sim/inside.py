@@ -7,18 +7,14 @@ This is the only module that reads the server's private state. It judges nothing
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import PurePath
-from types import MethodType
 from typing import Final, NamedTuple, cast
 
 import apsw
 
 from impl.archive.remote import RemoteArchive
-from impl.cluster.marks import Marks
 from impl.errors import InternalError
 from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
-from impl.node.maintenance.recoverer import Recoverer
-from impl.node.replica.grants import Grants
-from impl.node.startup.running import NodeRuntime
+from impl.node.runtime import NodeRuntime
 from impl.storage.digests import slot_digests
 from impl.storage.disks import DataDisk
 from impl.storage.engine import INCARNATION, CorruptRows, Engine
@@ -65,7 +61,7 @@ class Inside:
 
     def __init__(self, running: NodeRuntime) -> None:
         self.running = running
-        self.store = running._store
+        self.store = running.context.store
         self._registers = self.store.registers
         self._all = self.store.disks.all
 
@@ -95,9 +91,7 @@ class Inside:
     @property
     def marks(self) -> Mapping[str, int]:
         """The high-water marks that it knows, by disk name."""
-        marks = self.store.watermarks._schedule
-        assert isinstance(marks, Marks)
-        return marks.all()
+        return self.running.context.marks.all()
 
     @property
     def marks_on_disk(self) -> Mapping[str, int]:
@@ -186,13 +180,11 @@ class Inside:
 
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
-        held = self.running.in_use.now()
+        held = self.running.in_use()
         node = self.running.node
-        grants = cast(MethodType, node._coordinator._pinning.recalled).__self__
-        held["changes of leased paths"] = len(cast(Grants, grants)._changes)
+        held["changes of leased paths"] = len(node._coordinator._pinning._grants._changes)
         held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
-        recoverers = (each for each in self.running.collectors if isinstance(each, Recoverer))
-        held["registers to recover"] = sum(len(each._lost) for each in recoverers)
+        held["registers to recover"] = len(self.running.recoverer._lost)
         if (tiering := self.running.tiering) is not None:
             held["fetches from the archive"] = len(tiering._fetcher._fetching)
             held["places in the queue for the archive"] = cast(RemoteArchive, tiering._archive)._requests.waiting

@@ -249,7 +249,7 @@ class SimNode:
         for incarnation in self._buried:
             incarnation.owner.forget()
             if incarnation.server is not None:
-                incarnation.server.runtime.abandon()
+                incarnation.server.runtime.context.abandon()
         self._buried.clear()
 
     def command(self, prepare: Callable[[Settings, ClusterTable, str, NodeEnvironment], None]) -> str:
@@ -336,7 +336,7 @@ class SimNode:
         self._loop.kill(now.owner)
         self.disk.let_go()
         if now.server is not None:
-            now.server.runtime.abandon()
+            now.server.runtime.context.abandon()
         self._buried.append(now)
         self._now = None
         for request in now.serving:

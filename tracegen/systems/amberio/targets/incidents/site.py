@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from impl.archive.interface import Archived
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
+from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
-from impl.node.startup.running import NodeRuntime
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.core.cluster import Response
@@ -215,7 +215,7 @@ class Site:
 
     def metric(self, name: str, *nodes: str) -> float:
         """The sum of a metric on these nodes, or on all that are ready."""
-        collectors = (each for node in nodes or self.ready() for each in self.running(node).collectors)
+        collectors = map(self.running, nodes or self.ready())
         samples = (sample for each in collectors for family in each.collect() for sample in family.samples)
         return sum(sample.value for sample in samples if sample.name == f"amberio_{name}")
 

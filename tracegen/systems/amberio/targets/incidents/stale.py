@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from impl.errors import NoQuorum
-from impl.node.coordinator.uploads import HEDGE_S
+from impl.node.parts.uploads import HEDGE_S
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until, versioning
 from tracegen.systems.amberio.targets.incidents.version import texts

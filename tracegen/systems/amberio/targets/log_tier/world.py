@@ -8,6 +8,7 @@ from typing import Final
 
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
+from impl.cluster.clocks import Clocks
 from impl.config.tiers import LogSettings, WalSettings
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.service import LogService
@@ -78,7 +79,10 @@ class World:
             Trace(self.events.append, name),
             self._sizes,
         )
-        owner, service = self.nodes[name] = self.loop.new_owner(name), LogService(name, self.settings, around, 10**6)
+        owner, service = self.nodes[name] = (
+            self.loop.new_owner(name),
+            LogService(name, self.settings, around, 10**6, Clocks(around.clock, ()).quorum_time),
+        )
 
         self.owners.append(owner)
 

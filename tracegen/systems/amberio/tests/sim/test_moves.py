@@ -17,7 +17,7 @@ from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.membership import driver, moves, transfer
 from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.membership.register import PATH
-from impl.node.startup.running import NodeRuntime
+from impl.node.runtime import NodeRuntime
 from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
 from tracegen.backends.sim.loop import SimLoop

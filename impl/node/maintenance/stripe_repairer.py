@@ -8,7 +8,7 @@ that costs only time. Nothing is recorded: after a restart, what was repaired no
 import asyncio
 import heapq
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Final
 
 import structlog
@@ -18,23 +18,21 @@ from impl.cluster.liveness import Liveness
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import PartRef
+from impl.node.context import NodeContext
 from impl.node.erasure.calls import Ask, Listed, ListShards, Report, RetireShard
-from impl.node.erasure.collector import ASKS_MAX, Garbage
 from impl.node.erasure.gathering import Gathering
 from impl.node.erasure.holder import shape, traced
 from impl.node.erasure.holders import Holders, copies_in, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.names import Named
-from impl.node.erasure.schedule import Schedule
 from impl.node.erasure.totals import Totals
+from impl.node.maintenance.shard_collector import ASKS_MAX, Garbage
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_decodable, plan, survives
-from impl.trace import Tracer
 
 SLOT_CONCURRENCY: Final = 16
 REPAIR_CONCURRENCY: Final = 4
-HINTS_MAX: Final = 10_000
 SPARES_MAX: Final = 3
 """Stripes that survive this many losses are equally safe; to count further takes exponential time."""
 
@@ -56,12 +54,54 @@ class Pace:
         await self._clock.sleep(self._free_s - now_s)
 
 
+class Schedule:
+    """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that."""
+
+    def __init__(self, topology: Topology, liveness: Liveness, clock: Clock, *, every_s: float, again_s: float) -> None:
+        self._topology = topology
+        self._liveness = liveness
+        self._clock = clock
+        self._every_s = every_s
+        self._again_s = again_s
+        self._wait_s = 0.0
+        self._ended_s = 0.0
+        self._failures = 0
+        self._cluster: object = None
+        self._passed: object = None
+
+    @property
+    def is_behind(self) -> bool:
+        """Has a node come or gone since the last finished pass began?"""
+        return self._passed != self._now()
+
+    async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
+        """`one_pass` returns False if it has left work that a second try may get done."""
+        cluster = self._now()
+        if cluster == self._cluster and self._clock.monotonic_s() - self._ended_s < self._wait_s:
+            return
+        self._failures = 1 + (self._failures if cluster == self._cluster else 0)
+        self._cluster = cluster
+        try:
+            if await one_pass():
+                self._failures = 0
+            self._passed = cluster
+        finally:
+            again_s = self._again_s * 2 ** min(self._failures - 1, 20) if self._failures else self._every_s
+            self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()
+
+    def _now(self) -> object:
+        others = [self._liveness.status(node) for node in self._topology.others]
+        # the slots of a node that drains, or has a failed disk, fall to others
+        ranks = [self._liveness.rank(node) for node in self._topology.nodes]
+        return self._topology.epoch, ranks, others
+
+
 class Repairer:
     """The repairs of one node. `report` is that of its latest pass."""
 
     def __init__(
         self,
-        topology: Topology,
+        context: NodeContext,
         holders: Holders,
         homes: Homes,
         garbage: Garbage,
@@ -69,30 +109,23 @@ class Repairer:
         *,
         schedule: Schedule,
         pace: Pace,
-        liveness: Liveness,
-        tracer: Tracer,
     ) -> None:
-        self._topology = topology
+        self._topology = context.topology
         self._holders = holders
         self._homes = homes
         self._garbage = garbage
         self._totals = totals
         self._schedule = schedule
         self._pace = pace
-        self._liveness = liveness
-        self._tracer = tracer
-        self._hints: dict[Named, None] = {}
+        self._liveness = context.liveness
+        self._tracer = context.tracer
         self.report = Report()
-
-    def hint(self, slot: int, stripe: PartRef) -> None:
-        """A shard of this stripe may be missing. What exceeds HINTS_MAX is left to the passes."""
-        if len(self._hints) < HINTS_MAX:
-            self._hints[slot, stripe] = None
 
     async def look(self) -> None:
         """Make a pass if one is due, and follow the hints. Raises AmberioError."""
         await self._schedule.run_if_due(self._pass)
-        hints, self._hints = self._hints, {}
+        hints = tuple(self._holders.own.damaged)
+        self._holders.own.damaged.clear()
         await self._repair_all(hints)
 
     async def _pass(self) -> bool:

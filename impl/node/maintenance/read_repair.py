@@ -11,16 +11,13 @@ from collections.abc import Coroutine, Iterator
 from typing import Any, Final
 
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.cluster.peers import Peers
-from impl.environment import Clock
+from impl.background import Job
 from impl.errors import AmberioError
 from impl.model import Ballot
-from impl.node.limits import Timing
+from impl.node.context import NodeContext
 from impl.node.maintenance.healer import Healed, Healer
-from impl.node.topology import Topology
 
 NOTICES_MAX: Final = 64
 """Notices to other nodes that may be in flight at once."""
@@ -29,18 +26,16 @@ HEALING_MAX: Final = 256
 WAIT_S: Final = 0.2
 
 
-class ReadRepair(Collector):
+class ReadRepair(Job):
     """Notifies other nodes that they are behind on a path, and heals a path when this node gets such a notice."""
 
-    def __init__(
-        self, topology: Topology, healer: Healer, peers: Peers, *, clock: Clock, timing: Timing, is_enabled: bool
-    ) -> None:
-        self._node_id = topology.node_id
-        self._locate = topology.locate
-        self._peers = peers
+    def __init__(self, context: NodeContext, healer: Healer, *, is_enabled: bool) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._peers = context.peers
         self._healer = healer
-        self._clock = clock
-        self._timing = timing
+        self._clock = context.clock
+        self._timing = context.timing
         self._is_enabled = is_enabled
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._found = 0

@@ -10,12 +10,11 @@ share fairly (`impl/budget.py`).
 import asyncio
 import contextlib
 import hashlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
 from impl.budget import Budget
-from impl.cluster.peers import Peers
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -29,11 +28,12 @@ from impl.errors import (
     TooLarge,
 )
 from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES, Code, Head, PartRef, ReplicaSet, Stored
-from impl.node.coordinator.cutting import Cutter
-from impl.node.coordinator.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
-from impl.node.coordinator.spreading import Spreading
-from impl.node.limits import USUAL_MEMORY, Memory, Timing
-from impl.storage.parts import PartStore, sha256
+from impl.node.context import NodeContext
+from impl.node.limits import USUAL_MEMORY, Memory
+from impl.node.parts.cutting import Cutter
+from impl.node.parts.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
+from impl.node.parts.spreading import Spreading
+from impl.storage.parts import sha256
 
 HEDGE_S: Final = 1.0
 """How long to wait for a part from one replica before the next one is asked, too."""
@@ -92,36 +92,26 @@ class Uploads:
     """Splits bodies into parts, and reads them back."""
 
     def __init__(
-        self,
-        node_id: str,
-        parts: PartStore,
-        peers: Peers,
-        *,
-        timing: Timing,
-        object_bytes_max: int,
-        memory: Memory = USUAL_MEMORY,
-        prefer: Callable[[Sequence[str]], Sequence[str]] = lambda nodes: nodes,
+        self, context: NodeContext, stripes: Stripes, *, object_bytes_max: int, memory: Memory = USUAL_MEMORY
     ) -> None:
-        """`prefer` sorts nodes, those most likely to answer first."""
-        self._node_id = node_id
-        self._parts = parts
-        self._peers = peers
-        self._timing = timing
+        self._node_id = context.topology.node_id
+        self._parts = context.parts
+        self._peers = context.peers
+        self._timing = context.timing
         self._object_bytes_max = object_bytes_max
-        self._prefer = prefer
-        self.current: Callable[[int, ReplicaSet], ReplicaSet] = lambda slot, group: group
-        """The replica set that a slot has by now: it may move while a body is on its way."""
-        self.stripes: Stripes
-        self._spreading = Spreading(self._put_at, timing.part_s)
+        self._prefer = context.liveness.by_preference
+        self._groups = context.topology.groups  # they change in place: a slot may move while a body is in transit
+        self._stripes = stripes
+        self._spreading = Spreading(self._put_at, context.timing.part_s)
         self._write_room = Budget(memory.uploads_bytes_max, "bytes for uploads")
         self._read_room = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
-    def in_use(self) -> Mapping[str, Callable[[], int]]:
-        """The resources that uploads and downloads share (in_use.py)."""
+    def in_use(self) -> dict[str, int]:
+        """The resources that uploads and downloads share."""
         return {
-            "upload_bytes": lambda: self._write_room.held_bytes,
-            "download_bytes": lambda: self._read_room.held_bytes,
-            "bytes_to_replicas": lambda: self._spreading.in_flight_bytes,
+            "upload_bytes": self._write_room.held_bytes,
+            "download_bytes": self._read_room.held_bytes,
+            "bytes_to_replicas": self._spreading.in_flight_bytes,
         }
 
     async def store(
@@ -139,11 +129,11 @@ class Uploads:
         """
 
         async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> Code | None:
-            code = self.stripes.code_of(path, slot) if path else None
-            if code is not None and await self.stripes.try_to_store(slot, PartRef(digest, size_bytes, code), chunks):
+            code = self._stripes.code_of(path, slot) if path else None
+            if code is not None and await self._stripes.try_to_store(slot, PartRef(digest, size_bytes, code), chunks):
                 return code
             stored_on = None
-            while stored_on != (now := self.current(slot, group)):
+            while stored_on != (now := self._groups[slot]):
                 await self._spreading.put(slot, now, digest, chunks, size_bytes)
                 stored_on = now
             return None
@@ -186,7 +176,7 @@ class Uploads:
 
         def lend(ref: PartRef, first: int, last: int) -> LentPart:
             if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
-                some = partial(self.stripes.read, slot, ref, range(first, last), source)
+                some = partial(self._stripes.read, slot, ref, range(first, last), source)
                 return LentPart(self._read_room, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
             if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
@@ -236,9 +226,11 @@ class Uploads:
             await loan.take(PART_BYTES, self._timing.part_s)
             if ref.code is None:
                 part = await self._part(slot, group, ref, source)
-                await self._spreading.put(slot, self.current(slot, group), ref.digest, [part], len(part))
+                await self._spreading.put(slot, self._groups[slot], ref.digest, [part], len(part))
             else:
-                await self.stripes.store(slot, ref, [await self.stripes.read(slot, ref, range(ref.size_bytes), source)])
+                await self._stripes.store(
+                    slot, ref, [await self._stripes.read(slot, ref, range(ref.size_bytes), source)]
+                )
         finally:
             loan.give_back()
 
@@ -250,21 +242,21 @@ class Uploads:
         if ref.code is None:
             part = await self._part(slot, group, ref, None)
         else:
-            part = await self.stripes.read(slot, ref, range(ref.size_bytes))
+            part = await self._stripes.read(slot, ref, range(ref.size_bytes))
             if await asyncio.to_thread(sha256, [part]) != ref.digest:
                 raise ChecksumMismatch(f"the shards of part {ref.digest} have other bytes")
         recoded = PartRef(ref.digest, ref.size_bytes, code)
         if code is None:
             await self._spreading.put(slot, group, ref.digest, [part], len(part))
         else:
-            await self.stripes.store(slot, recoded, [part], whole=True)
+            await self._stripes.store(slot, recoded, [part], whole=True)
         return recoded
 
     async def _part(
         self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
     ) -> bytes:
         """One part, verified: from our own disk, else from a replica or `source`, and then stored here, too."""
-        group = self.current(slot, group)
+        group = self._groups[slot]
         reasons = []
         is_lost = True
         if self._node_id in group.nodes:

@@ -12,30 +12,34 @@ The node does not coordinate before all others have confirmed, and its replica r
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import structlog
 from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.background import BackgroundTask, Job, every
 from impl.cluster import wire
-from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NotReady
-from impl.model import NO_BALLOT, UNPROMISED, Register, vacant
-from impl.node.coordinator.coordinator import Coordinator
-from impl.node.limits import Timing
+from impl.model import NO_BALLOT, UNPROMISED, PartRef, Register, vacant
+from impl.node.context import NodeContext
+from impl.node.maintenance.garbage_collector import of_uploads
+from impl.node.membership.calls import Calls, ListParts
+from impl.node.membership.register import Unfinished
+from impl.node.node import Requests
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.acceptor import raised_floor
 from impl.protocol.rejoining import enough_others, is_sole_receiver
-from impl.storage.store import Store
-from impl.trace import Tracer
+from impl.storage.uses import Part
 
 EVERY_S: Final = 0.5
 """The pause after a failed attempt to come back: some other node is down."""
 PATHS_MAX: Final = 1000
 """How many paths to ask for at a time."""
+SLOT_CONCURRENCY: Final = 64
 REJOIN_CONCURRENCY: Final = 16
 FIRST_DISK_GENERATION: Final = 1
 LOSE_DISK_GENERATION: Final = "lose_disk_generation"
@@ -45,52 +49,43 @@ LOSE_SEQ: Final = "lose_seq"
 log = structlog.get_logger(__name__)
 
 
-class Rejoiner(Collector):
+class Rejoiner(Job):
     """Brings one node back."""
 
     def __init__(
         self,
-        topology: Topology,
-        store: Store,
-        coordinator: Coordinator,
-        peers: Peers,
-        tracer: Tracer,
-        *,
-        timing: Timing,
+        context: NodeContext,
+        requests: Requests,
+        calls: Calls,
+        unfinished: Unfinished,
+        rejoin: Callable[[str], Awaitable[bool]],
     ) -> None:
-        self._node_id = topology.node_id
-        self._topology = topology
-        self._others = topology.others
-        self._groups = topology.groups
-        self._reads = topology.read_ids("b")
-        self._store = store
-        self._peers = peers
-        self._coordinator = coordinator
-        self._tracer = tracer
-        self._timing = timing
-        self._slots = _lost(topology, store.disks.behind)
-        self._informed: dict[str, str] = {}
+        self._context = context
+        self._node_id = context.topology.node_id
+        self._topology = context.topology
+        self._others = context.topology.others
+        self._groups = context.topology.groups
+        self._reads = context.topology.read_ids("b")
+        self._store = context.store
+        self._peers = context.peers
+        self._fetch_uploaded = partial(fetch_uploaded, context, requests, calls)
+        self._unfinished = unfinished
+        self._rejoin_path = rejoin
+        self._tracer = context.tracer
+        self._timing = context.timing
+        self._slots = _lost(context.topology, context.store.disks.behind)
+        self._informed = context.fence.confirmations
         self._limit = asyncio.Semaphore(REJOIN_CONCURRENCY)
         self.rejoined = 0
-        self.keep_epoch: Callable[[], Awaitable[None]]
-        self.fetch_uploaded: Callable[[], Awaitable[None]]
+        self.tasks = (BackgroundTask("rejoining", self.look, every(context.clock, EVERY_S), waits_first=False),)
 
-    def not_ready(self) -> str | None:
-        """Why this node must not coordinate yet; None if it may."""
-        if not self._topology.is_serving:
-            return f"{self._node_id} is not a member of the cluster; use another node, or run `amberio members add`"
-        missing = [node for node in self._others if node not in self._informed]
-        if not self._store.disks.behind or not missing:
-            return None
-        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
-
-    def slots_behind(self) -> int:
-        """How many of this node's slots it has lost, and not recovered yet."""
-        return len(self._store.disks.behind.intersection(self._topology.slots))
+    def start(self) -> None:
+        if self._store.disks.behind:
+            super().start()
 
     def collect(self) -> Iterator[Metric]:
         """The progress of the recovery, for Prometheus."""
-        yield metrics.REJOIN_SLOTS_BEHIND.of(self.slots_behind())
+        yield metrics.REJOIN_SLOTS_BEHIND.of(self._context.slots_behind())
         yield metrics.REJOIN_PATHS.of(self.rejoined)
 
     async def look(self) -> None:
@@ -110,10 +105,10 @@ class Rejoiner(Collector):
             )
         )
         if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.disks.behind):
-            await self._coordinator.check_unfinished()
+            await self._unfinished.check()
         pages = await self._gather(read, gather)
-        await self.fetch_uploaded()
-        await self.keep_epoch()
+        await self._fetch_uploaded()
+        await self._context.record.keep()
         if epoch != self._topology.epoch:
             raise NotReady("the membership has changed meanwhile")
         await self._back(read, pages)
@@ -152,7 +147,7 @@ class Rejoiner(Collector):
                 self._informed[node] = response
             elif not isinstance(response, AmberioError):
                 raise response
-        reason = self.not_ready()
+        reason = self._context.not_ready()
         if reason is not None:
             raise NotReady(reason)
 
@@ -189,7 +184,7 @@ class Rejoiner(Collector):
 
     async def _rejoin(self, path: str) -> bool:
         async with self._limit:
-            return await self._coordinator.rejoin(path)
+            return await self._rejoin_path(path)
 
     async def _back(self, read: str, pages: dict[str, wire.KnownPage]) -> None:
         """Vote again, with the others' floors (promises of forgotten paths); raises NotReady if too few answered."""
@@ -230,3 +225,36 @@ def _highest(floors: Iterable[Register]) -> Register:
     for floor in floors:
         highest = raised_floor(highest, floor)
     return highest if highest.promised else UNPROMISED
+
+
+async def fetch_uploaded(context: NodeContext, requests: Requests, calls: Calls) -> None:
+    """Fetch the parts of unfinished uploads. No head in their slot refers to them, so nothing else does.
+
+    Call this once the heads are taken over. A part that cannot be fetched does not keep the node out. Stripes need none
+    of this: they are repaired whatever refers to them.
+    """
+    missing = await _only_elsewhere(context, calls)
+    wanted = {digest for _, digest in missing}
+    if wanted:
+        with suppress(AmberioError):  # without a quorum for the list, any of them may be needed
+            wanted = await of_uploads(requests.lister, wanted)
+    for slot, digest in sorted(part for part in missing if part[1] in wanted):
+        try:
+            await requests.uploads.have(slot, context.topology.groups[slot], [PartRef(digest, 0)])
+        except AmberioError as error:
+            log.warning("a part of an upload is not fetched", slot=slot, digest=digest, reason=str(error))
+
+
+async def _only_elsewhere(context: NodeContext, calls: Calls) -> set[Part]:
+    """The parts of the lost slots that another replica has, and this one lacks."""
+    topology = context.topology
+    lost = sorted(context.store.disks.behind.intersection(topology.slots))
+    missing: set[Part] = set()
+    for node in tuple(topology.others):
+        shared = [slot for slot in lost if node in topology.groups[slot].nodes]
+        with suppress(AmberioError):  # the other replicas have most of its parts, too
+            for first in range(0, len(shared), SLOT_CONCURRENCY):
+                slots = shared[first : first + SLOT_CONCURRENCY]
+                listed = await calls.ask(node, ListParts(frozenset(slots)), list[Part])
+                missing |= set(listed).difference(await context.parts.names(slots))
+    return missing

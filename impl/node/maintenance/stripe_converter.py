@@ -11,18 +11,17 @@ from typing import Final
 
 import structlog
 
-from impl.cluster.epochs import Epochs
-from impl.cluster.liveness import Liveness
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.erasure.holder import HINTS_MAX
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.repairer import HINTS_MAX, Pace
 from impl.node.erasure.totals import Totals
-from impl.node.node import Requests
-from impl.node.topology import Topology
+from impl.node.maintenance.stripe_repairer import Pace
+from impl.node.parts.uploads import Uploads
 from impl.protocol.change import Change
-from impl.storage.store import Store
 
 PAGE: Final = 500
 REGISTER_BYTES: Final = 512
@@ -39,27 +38,26 @@ class Converter:
 
     def __init__(
         self,
-        topology: Topology,
-        store: Store,
-        requests: Requests,
+        context: NodeContext,
+        coordinator: Coordinator,
+        uploads: Uploads,
         holders: Holders,
         homes: Homes,
         totals: Totals,
         *,
-        epochs: Epochs,
         pace: Pace,
-        liveness: Liveness,
         grace_s: Callable[[], float],
     ) -> None:
-        self._topology = topology
-        self._store = store
-        self._requests = requests
+        self._topology = context.topology
+        self._store = context.store
+        self._coordinator = coordinator
+        self._uploads = uploads
         self._holders = holders
         self._homes = homes
         self._totals = totals
-        self._epochs = epochs
+        self._epochs = context.epochs
         self._pace = pace
-        self._liveness = liveness
+        self._liveness = context.liveness
         self._grace_s = grace_s
         self._hints: dict[str, None] = {}
 
@@ -121,10 +119,10 @@ class Converter:
         for ref in refs:
             await self._pace.spend(ref.size_bytes)
             try:
-                recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
+                recoded.append(await self._uploads.recode(slot, self._topology.groups[slot], ref, code))
             except ChecksumMismatch as error:
                 log.warning("a body is not converted", path=path, reason=str(error))
         if recoded:
-            await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
+            await self._coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)
         return len(recoded) == len(refs)

@@ -11,9 +11,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from impl.bodies import shard
-from impl.cluster.epochs import Epochs
-from impl.environment import Clock
 from impl.errors import AmberioError
+from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.erasure.calls import Ask, DenyStripes, FindShards, Found, RetireShard
 from impl.node.erasure.holder import Key, Mark, causes, shape, traced
@@ -37,11 +36,11 @@ Denials = dict[str, str]
 class Garbage:
     """Finds out which stripes nothing names."""
 
-    def __init__(self, holders: Holders, lister: Lister, epochs: Epochs, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, context: NodeContext, holders: Holders, lister: Lister) -> None:
+        self._clock = context.clock
         self._holders = holders
         self._lister = lister
-        self._epochs = epochs
+        self._epochs = context.epochs
 
     async def among(self, asks: Sequence[Ask]) -> tuple[list[Denials | None], float]:
         """For each of up to ASKS_MAX stripes, the denials of all its replicas; None if it may be needed.
@@ -70,27 +69,26 @@ class Garbage:
         return found, listed_s
 
 
-class Collector:
+class ShardCollector:
     """The deletions of one node. `grace_s` returns the grace period."""
 
     def __init__(
         self,
+        context: NodeContext,
         holders: Holders,
         garbage: Garbage,
         homes: Homes,
-        epochs: Epochs,
         totals: Totals,
         *,
-        clock: Clock,
         grace_s: Callable[[], float],
     ) -> None:
         self._holders = holders
         self._own = holders.own
         self._garbage = garbage
         self._homes = homes
-        self._epochs = epochs
+        self._epochs = context.epochs
         self._totals = totals
-        self._clock = clock
+        self._clock = context.clock
         self._grace_s = grace_s
 
     async def look(self) -> None:

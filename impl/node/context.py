@@ -1,0 +1,203 @@
+"""What all parts of a node share: its settings, its open disks, its links, and the guards that rest on these alone."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from impl.cluster.disk_generations import DiskGenerations
+from impl.cluster.endpoint import Endpoint
+from impl.cluster.handshake import NodeIdentity
+from impl.cluster.liveness import Liveness
+from impl.cluster.marks import Marks
+from impl.cluster.peers import Peers
+from impl.cluster.secret import Secret
+from impl.cluster.wire import Hello
+from impl.config.settings import Settings
+from impl.environment import Clock, Disk
+from impl.node.environment import NodeEnvironment
+from impl.node.limits import Timing
+from impl.node.rounds import Rounds
+from impl.node.topology import MembershipRecord, addresses, topology_of
+from impl.protocol.rejoining import may_count
+from impl.storage.layout import MultiDiskLayout
+from impl.storage.parts import PartStore, ShardStore
+from impl.storage.records import FIRST
+from impl.storage.reserve import Room
+from impl.storage.store import Store
+from impl.trace import Tracer
+
+LOAD_WINDOW_S: Final = 0.25
+"""The shortest time over which the load is averaged."""
+ROLLED_BACK: Final = (
+    "it was rolled back, according to a node that was unreachable when this one started; restart this node, and it "
+    "catches up"
+)
+
+
+class NodeContext:
+    """The open resources of one node. `directories` maps a slot to the directory of its disk; `bodies` holds parts."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        environment: NodeEnvironment,
+        identity: NodeIdentity,
+        *,
+        store: Store,
+        directories: Sequence[Path],
+        bodies: Disk,
+        room: Room,
+        rounds: Rounds,
+        record: MembershipRecord,
+        tracer: Tracer,
+        locks: ExitStack,
+    ) -> None:
+        self.settings = settings
+        self.environment = environment
+        self.clock = clock = environment.clock
+        self.random = environment.random
+        self.store = store
+        self.room = room
+        self.rounds = rounds
+        self.record = record
+        self.epochs = record.epochs
+        self.tracer = tracer
+        self.locks = locks
+        self.topology = topology = topology_of(identity, self.epochs)
+        self.fence = Fence()
+        self.epochs.follow(lambda _: self.fence.advance())
+        self.load = Load(clock)
+        request_s = settings.limits.request_s
+        self.timing = Timing(request_s, attempt_lifetime_s=max(settings.healing.tombstone_grace_s, request_s))
+
+        def has_free_space(slot: int) -> bool:
+            return room.has_space_for_parts(directories[slot])
+
+        layout = MultiDiskLayout(directories)
+        self.parts = PartStore(layout, bodies, has_free_space)
+        self.shards = ShardStore(layout, bodies, has_free_space)
+
+        node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
+        are_enough = partial(may_count, topology.groups, node_id)
+        self.marks = Marks(node_id, others, store.watermarks, are_enough, partial(store.disks.fail, reason=ROLLED_BACK))
+        hello = Hello(node_id, identity.incarnation)
+        self.liveness = Liveness(hello, others, clock, self.marks, lambda: not all(store.disks.health.values()))
+        self.endpoint = Endpoint(
+            identity,
+            Secret(settings.auth.cluster_secret),
+            DiskGenerations(store.records),
+            self.liveness,
+            clock=clock,
+            random=self.random,
+            network=environment.network,
+            before_bytes=tracer.flush,
+        )
+        self.endpoint.carry(self.epochs)
+        self.peers = Peers(self.endpoint, others)
+
+    def not_ready(self) -> str | None:
+        """Why this node must not coordinate yet; None if it may."""
+        if not self.topology.is_serving:
+            node_id = self.topology.node_id
+            return f"{node_id} is not a member of the cluster; use another node, or run `amberio members add`"
+        missing = [node for node in self.topology.others if node not in self.fence.confirmations]
+        if not self.store.disks.behind or not missing:
+            return None
+        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
+
+    def knows_its_claims(self) -> bool:
+        """Has this node a record of every path that it ever claimed? Not on a disk that was replaced or rolled back."""
+        return self.store.records.disk_generation == FIRST and self.marks.is_confirmed
+
+    def is_epoch_final(self) -> bool:
+        """Has the node recorded an epoch in which no move can begin? Otherwise any node may hold any path."""
+        return self.record.is_kept and self.epochs.current.is_finalized
+
+    def slots_behind(self) -> int:
+        """How many of its slots this node has lost, and not recovered yet."""
+        return len(self.store.disks.behind.intersection(self.topology.slots))
+
+    async def quiesce(self) -> None:
+        """Before this node reports what it holds: wait until its epoch is durable, and no floor is about to rise."""
+        await self.record.keep()
+        await self.fence.idle.wait()
+
+    async def close(self) -> None:
+        """Close all links, finish pending disk writes, end the trace, and unlock the directories."""
+        await self.peers.close()
+        await self.parts.close()
+        await self.shards.close()
+        await self.store.close()
+        self.tracer.close()
+        self.locks.close()
+
+    def abandon(self) -> None:
+        """Drop all files without writing anything more, as a kill does; for a simulator."""
+        self.tracer.abandon()
+        self.store.abandon()
+        self.locks.close()
+
+
+class Fence:
+    """Voids all replies received so far when another node loses its disk, or the membership changes (spec: FenceDisk).
+
+    A reply counts only while `epoch` is what it was when the request was sent.
+    """
+
+    def __init__(self) -> None:
+        self.epoch = 0
+        self.confirmations: dict[str, str] = {}
+        """The nodes that have fenced this node's own lost disk, each with the trace event that says so."""
+        self.idle = asyncio.Event()
+        """Set unless a tombstone is being forgotten, perhaps because of replies that are void by now."""
+        self.idle.set()
+        self._forgetting = 0
+
+    def advance(self) -> None:
+        """Void all replies so far."""
+        self.epoch += 1
+
+    @contextmanager
+    def forgetting(self) -> Iterator[None]:
+        """The context in which a tombstone is forgotten."""
+        self._forgetting += 1
+        self.idle.clear()
+        try:
+            yield
+        finally:
+            self._forgetting -= 1
+            if not self._forgetting:
+                self.idle.set()
+
+
+class Load:
+    """A context for each request. It measures how busy the node is, so that background work can yield to clients."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._now_s = clock.monotonic_s
+        self._requests = 0
+        self._busy_s = 0.0
+        self._busy_since_s = self._window_began_s = self._now_s()
+        self._share = 0.0
+
+    def __enter__(self) -> None:
+        if not self._requests:
+            self._busy_since_s = self._now_s()
+        self._requests += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._requests -= 1
+        if not self._requests:
+            self._busy_s += self._now_s() - self._busy_since_s
+
+    def share(self) -> float:
+        """The busy share of the time, from 0 to 1, since this was last worked out."""
+        now_s = self._now_s()
+        if now_s - self._window_began_s >= LOAD_WINDOW_S:
+            busy_s = self._busy_s + (now_s - self._busy_since_s if self._requests else 0.0)
+            self._share = min(1.0, busy_s / (now_s - self._window_began_s))
+            self._busy_s, self._busy_since_s, self._window_began_s = 0.0, now_s, now_s
+        return self._share

@@ -1,0 +1,205 @@
+"""Builds the parts of a node that work with stripes, and answers other nodes' calls about them.
+
+The background tasks run only on a node that has a rule in `bodies`, or has ever had one, or a shard: so a cluster that
+drops its rules still gets its bodies back.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from typing import Final
+
+import msgspec
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.background import BackgroundTask, Job, every
+from impl.bodies import shard
+from impl.cluster import wire
+from impl.errors import DigestMismatch, NotReady
+from impl.model import Head
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.lister import Lister
+from impl.node.erasure import calls
+from impl.node.erasure.calls import Report
+from impl.node.erasure.holder import Holder
+from impl.node.erasure.holders import Holders
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.names import Names
+from impl.node.erasure.stripes import Stripes
+from impl.node.erasure.totals import Totals
+from impl.node.maintenance.garbage_collector import GarbageCollector
+from impl.node.maintenance.scrubber import Scrubber
+from impl.node.maintenance.shard_collector import Garbage, ShardCollector
+from impl.node.maintenance.stripe_converter import Converter
+from impl.node.maintenance.stripe_repairer import Pace, Repairer, Schedule
+from impl.node.parts.uploads import Uploads
+
+LOOK_S: Final = 1.0
+"""How often to see whether a pass is due, at the least."""
+
+
+class ShardScrubber(Scrubber):
+    """Checks the shards on one node's disks, in endless passes."""
+
+    place_key = "scrubbed_shard_slots"
+
+    def __init__(self, context: NodeContext, uploads: Uploads, holder: Holder, totals: Totals) -> None:
+        healing = context.settings.healing
+        super().__init__(context, uploads, bytes_per_s=healing.scrub_bytes_per_s)
+        wait = every(context.clock, healing.parts_every_s)
+        self.tasks = (BackgroundTask("scrubbing shards", self.scrub, wait, waits_first=False),)
+        self._parts = context.shards
+        self._slots = list(range(len(context.topology.groups)))
+        self._holder = holder
+        self._totals = totals
+
+    async def _mend_part(self, slot: int, digest: str) -> None:
+        self._holder.has_rotted(slot, digest)
+
+    async def _pay(self, size_bytes: int) -> None:
+        self._totals.shards["scrubbed"] += 1
+        await super()._pay(size_bytes)
+
+
+class StripeStore:
+    """What requests need in order to write, read and pin stripes. `respond` handles this node's calls to itself."""
+
+    def __init__(self, context: NodeContext, respond: Callable[[calls.Call], Awaitable[object]]) -> None:
+        self.totals = Totals()
+        self.holders = Holders(context, Holder(context, self.totals), respond)
+        self.homes = Homes(context.epochs, context.settings.bodies)
+        self.stripes = Stripes(context, self.holders, self.homes, self.totals)
+        self.names = Names(context, self.holders, self.homes, self.stripes)
+
+
+class Striping(Job):
+    """Repairs, converts, scrubs and collects stripes. Shards are collected on the schedule of `gc`, as parts are."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        store: StripeStore,
+        coordinator: Coordinator,
+        lister: Lister,
+        uploads: Uploads,
+        gc: GarbageCollector,
+    ) -> None:
+        clock, every_s = context.clock, context.settings.healing.parts_every_s
+        holders, homes, totals = store.holders, store.homes, store.totals
+        self._context = context
+        self.holders = holders
+        self._holder = holders.own
+        self._stripes = store.stripes
+        self._names = store.names
+        self._totals = totals
+        schedule = partial(Schedule, context.topology, context.liveness, clock, every_s=every_s, again_s=LOOK_S)
+        self._repairs, self._conversions = schedule(), schedule()
+        garbage, pace = Garbage(context, holders, lister), Pace(clock, context.settings.bodies.repair_bytes_per_s)
+        self._collector = ShardCollector(context, holders, garbage, homes, totals, grace_s=lambda: gc.grace_s)
+        self._repairer = Repairer(context, holders, homes, garbage, totals, schedule=self._repairs, pace=pace)
+        self._converter = Converter(
+            context, coordinator, uploads, holders, homes, totals, pace=pace, grace_s=lambda: gc.grace_s
+        )
+        self.repair = self._repairer.repair
+        soon = every(clock, min(LOOK_S, every_s))
+        self.tasks = (
+            BackgroundTask("repairing stripes", self._repair, soon, waits_first=True),
+            BackgroundTask("converting", self._convert, soon, waits_first=True),
+            BackgroundTask("shards", self._collector.look, gc.until_due, waits_first=True),
+            *ShardScrubber(context, uploads, self._holder, totals).tasks,
+        )
+        self._is_started = False
+
+    def start(self) -> None:
+        """Start the background tasks, if this node has anything to do with stripes."""
+        if self._context.settings.bodies.codes or self._context.shards.is_used:
+            self._start()
+
+    def collect(self) -> Iterator[Metric]:
+        yield from self._totals.collect()
+        yield metrics.STRIPES_UNCHECKED.of(self._is_started and self._may_repair() and self._repairs.is_behind)
+
+    def on_accepted(self, path: str, head: Head) -> None:
+        """This replica has accepted a head with parts, which may need converting."""
+        if self._is_started:
+            self._converter.hint(path, head)
+
+    def in_use(self) -> dict[str, int]:
+        """The resources that requests hold."""
+        return {
+            "bytes_to_holders": self._stripes.lanes.in_flight_bytes,
+            "held_shards": self._holder.in_use + len(self._names.pins),
+        }
+
+    async def check_settled(self) -> None:
+        """Raises NotReady unless every stripe was found whole at its homes in this epoch, and nowhere else."""
+        if not self._is_started:
+            return
+        now = self._context.epochs.current
+        responses = await self.holders.ask_all(now.serving, calls.GetReport(), Report)
+        reports = [report for report in responses.values() if report.epoch == now.epoch]
+        if len({slot for report in reports for slot in report.slots}) < len(now.groups):
+            raise NotReady("moving and rebuilding shards")
+        silent = [node for node in now.serving if any(node in report.silent for report in reports)]
+        left = sum(report.left for report in reports)
+        if silent and (left or set(silent) & set(now.nodes("leaving"))):
+            raise NotReady(
+                f"shards cannot be moved while {', '.join(silent)} is down or has a failed disk; start it, replace the "
+                "disk, or declare it dead"
+            )
+        if left:
+            raise NotReady(f"{left} stripes lack shards at their new homes; the nodes' logs say why")
+
+    # -- for other nodes (impl/cluster/serving.py)
+
+    async def put(self, header: wire.PartHeader, chunks: Sequence[bytes]) -> str:
+        """Store a shard; returns the trace event. Raises DigestMismatch, DiskFull."""
+        if header.task is None or shard.seal_of(header.shard, chunks) != header.digest:
+            raise DigestMismatch(f"the shard {header.shard[:200]} does not have the digest that came with it")
+        self._start()
+        return await self._holder.put(header.slot, header.shard, chunks, header.task, verified=False)
+
+    async def get(self, slot: int, name: str) -> tuple[str, bytes]:
+        """The seal of a shard, and its file. Raises NeverWritten."""
+        file = await self._holder.get(slot, name)
+        return shard.seal_of(name, [file]), file
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Answer a call. Raises AmberioError."""
+        return wire.encode(await self.respond(msgspec.msgpack.decode(payload, type=calls.Call)))
+
+    async def respond(self, call: calls.Call) -> object:
+        """The response to a call of any node. Raises AmberioError."""
+        match call:
+            case calls.FindShards(asks, verifies):
+                return await self._holder.find(asks, verifies=verifies)
+            case calls.ListShards(slots):
+                return await self._holder.readable(slots)
+            case calls.DenyStripes(asks, epoch):
+                return await self._names.deny(asks, epoch)
+            case calls.RetireShard():
+                return await self._collector.retire(call)
+            case calls.GetReport():
+                self._start()
+                return self._repairer.report
+
+    def _start(self) -> None:
+        """Without healing, shards are moved for a change of membership, and nothing else is done."""
+        if not self._is_started:
+            self._is_started = True
+            for task in self.tasks if self._context.settings.healing.enabled else self.tasks[:1]:
+                task.start()
+
+    def _may_repair(self) -> bool:
+        is_wanted = self._context.settings.healing.enabled or not self._context.epochs.current.is_finalized
+        return is_wanted and self._context.topology.is_serving
+
+    async def _convert(self) -> None:
+        await self._conversions.run_if_due(self._converter.convert)
+        await self._converter.follow_hints()
+
+    async def _repair(self) -> None:
+        await self._context.shards.record_use()
+        if self._may_repair():
+            await self._repairer.look()

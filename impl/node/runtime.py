@@ -1,0 +1,226 @@
+"""The lower half of the composition root (impl/server/server.py): builds a node's parts in order of dependency."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.background import BackgroundTask, JobGroup, every
+from impl.cluster.marks import WatermarkPacer
+from impl.cluster.metrics import LinkMetrics
+from impl.cluster.serving import NodeHandlers, PeerServer
+from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.importer import Importer, OnBucket
+from impl.node.cache.shipper import Shipper
+from impl.node.cache.tier import Reach, open_tier
+from impl.node.cache.tiering import Tiering
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.read_leases import ReadLeases
+from impl.node.coordinator.reader import Reader
+from impl.node.limits import Memory
+from impl.node.logged import LoggedNode
+from impl.node.maintenance.garbage_collector import EndUploads, GarbageCollector
+from impl.node.maintenance.healer import Healer
+from impl.node.maintenance.read_repair import ReadRepair
+from impl.node.maintenance.recoverer import Recoverer
+from impl.node.maintenance.scrubber import RowScrubber, Scrubber
+from impl.node.maintenance.striping import StripeStore, Striping
+from impl.node.maintenance.tombstone_collector import TombstoneCollector
+from impl.node.membership.calls import Calls, Progress
+from impl.node.membership.inventory import Inventory
+from impl.node.membership.moves import Moves
+from impl.node.membership.register import Unfinished
+from impl.node.membership.rejoiner import Rejoiner
+from impl.node.node import Node, Requests
+from impl.node.parts.uploads import Uploads
+from impl.node.replica.deletions import DeletionAgreement
+from impl.node.replica.grants import Grants
+from impl.node.replica.local import Local
+from impl.node.replica.part_pinning import PartPinning
+from impl.node.replica.replica import Replica
+from impl.node.status import slots_without_quorum
+from impl.protocol import events
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
+WATERMARKS_EVERY_S: Final = 1.0
+"""How often to record the watermarks of other nodes' disks."""
+FREE_SPACE_EVERY_S: Final = 1.0
+"""How often to check whether disks are full."""
+
+
+async def build_node(context: NodeContext, on_bucket: OnBucket, end_uploads: EndUploads) -> "NodeRuntime":
+    """Open the archive and the log tier if they are configured, and build the node. Raises ConfigError, DiskFull.
+
+    The two functions are the node's only calls into the layers above it. It makes none before it is started.
+    """
+    settings, node_id = context.settings, context.topology.node_id
+    archive = await open_tier(context) if settings.archive.kind != "none" else None
+    log_tier = None
+    if settings.log.backend != "none":
+        from impl.logtier.service import LogService  # late: most nodes have no log
+
+        around = await context.environment.open_log_tier(settings, node_id, context.locks)
+        time = context.liveness.clocks.quorum_time
+        log_tier = LogService(node_id, settings.log, around, settings.limits.object_bytes_max, time)
+    runtime = NodeRuntime(context, archive, log_tier, on_bucket, end_uploads)
+    await runtime.rejoiner.trace_loss()
+    return runtime
+
+
+class NodeRuntime(JobGroup):
+    """A node with its background jobs. `failed` is set when its disks have failed, and it must stop."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        archive: Reach | None,
+        log_tier: "LogService | None",
+        on_bucket: OnBucket,
+        end_uploads: EndUploads,
+    ) -> None:
+        limits, healing, clock = context.settings.limits, context.settings.healing, context.clock
+        self.context = context
+        self.log_tier = log_tier
+        self.liveness = context.liveness
+        self.failed = context.store.disks.failed
+        self.flush = context.tracer.flush
+        self.replica = Local(context.store, context.parts)
+        self._striping: Striping
+
+        # Bodies. A node's calls about shards may go to itself, so they lead back up, as those of other nodes do.
+        stripes = StripeStore(context, lambda call: self._striping.respond(call))
+        memory = Memory(limits.uploads_bytes_max, limits.downloads_bytes_max)
+        self._uploads = uploads = Uploads(
+            context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
+        )
+        fetcher = Fetcher(archive.tier, context.store.queries, context.parts, archive) if archive else None
+
+        # The replica
+        self._leases = ReadLeases(clock)
+        grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock)
+        context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
+        pinning = PartPinning(
+            context,
+            uploads,
+            stripes.names,
+            grants,
+            in_archive=lambda path, head: fetcher.source(path, head) if fetcher else None,
+            on_accepted=lambda path, head: self._striping.on_accepted(path, head),
+        )
+        replica = Replica(context, pinning, grants)
+        progress = Progress()
+        calls = Calls(context.topology.node_id, context.peers, Inventory(context, replica, progress).respond)
+
+        # Requests
+        deletions, unfinished = DeletionAgreement(context), Unfinished(context, calls)
+        coordinator = Coordinator(
+            context, replica, pinning, check_unfinished=unfinished.check, on_deleted=deletions.chosen
+        )
+        self._attempts = coordinator.metrics
+        self.healer = Healer(context, pinning, coordinator)
+        read_repair = ReadRepair(context, self.healer, is_enabled=healing.enabled)
+        reader = Reader(context, replica, coordinator, read_repair.is_behind)
+        lister = Lister(context, reader)
+        context.epochs.follow(lambda _: lister.follow())
+        requests = Requests(coordinator, reader, lister, uploads, self._leases)
+        tiering = importer = None
+        if archive and fetcher:
+            shipper = Shipper(context, archive.tier, reader, uploads, fetcher)
+            importer = Importer(
+                context, archive.tier, reader, coordinator, scan=context.settings.init_scan, on_bucket=on_bucket
+            )
+            tiering = Tiering(context, archive, fetcher, shipper, importer, lister)
+        self.tiering: Tiering | None = tiering
+        self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
+
+        # Maintenance and membership
+        gc = GarbageCollector(context, uploads, lister, grace_s=healing.parts_grace_s, end_uploads=end_uploads)
+        self._striping = Striping(context, stripes, coordinator, lister, uploads, gc)
+        self.moves = Moves(context, self.node, requests, pinning, self._striping, tiering, calls, progress)
+        self.recoverer = Recoverer(context, self.moves.rejoin)
+        self.rejoiner = Rejoiner(context, requests, calls, unfinished, self.moves.rejoin)
+
+        # Links from other nodes
+        handlers = NodeHandlers(
+            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping
+        )
+        self._peer_server = PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
+        self.rpc = self._peer_server.upgrade
+        context.store.watermarks.follow(WatermarkPacer(context.marks, clock, self._peer_server.report_marks))
+
+        maintenance = JobGroup(
+            self.healer,
+            deletions,
+            TombstoneCollector(context, replica, grace_s=healing.tombstone_grace_s, may_forget=self._is_import_done),
+            gc,
+            Scrubber(context, uploads, bytes_per_s=healing.scrub_bytes_per_s),
+            RowScrubber(context, healing.scrub_row_bytes_per_s),
+            is_enabled=healing.enabled,
+        )
+        super().__init__(
+            BackgroundTask("watermarks", context.marks.keep, every(clock, WATERMARKS_EVERY_S), waits_first=True),
+            BackgroundTask("free space", context.room.look, every(clock, FREE_SPACE_EVERY_S), waits_first=True),
+            tiering,
+            replica,
+            self._leases,
+            read_repair,
+            self.recoverer,
+            self.rejoiner,
+            maintenance,
+            self._striping,
+            self.moves,
+            log_tier,
+            importer,
+        )
+
+    def start(self) -> None:
+        """Enter the recorded epoch, dial the other nodes, and start the jobs."""
+        self.context.epochs.follow(self.moves.follow)
+        self.context.peers.open()
+        super().start()
+
+    async def close(self) -> None:
+        """Stop serving other nodes, close the jobs, and then the disks."""
+        self._peer_server.close()
+        await super().close()
+        await self.context.close()
+
+    def in_use(self) -> dict[str, int]:
+        """How much requests hold of each limited resource. Whatever an idle node still holds has leaked."""
+        return {
+            **self._uploads.in_use(),
+            **self._striping.in_use(),
+            "held_parts": self.context.parts.uses.held,
+            "parts_for_nodes": self._peer_server.parts_in_progress,
+            **({"ships": self.tiering.ships()} if self.tiering else {}),
+        }
+
+    def collect(self) -> Iterator[Metric]:
+        context = self.context
+        yield from super().collect()
+        storage = (context.store.registers, context.store.disks, context.parts, context.room)
+        for each in (*storage, self._attempts, LinkMetrics(context.endpoint.counters), context.liveness.clocks):
+            yield from each.collect()
+        yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))
+        yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
+
+    async def _recall_lease(self, holder: str, path: str, timeout_s: float) -> None:
+        if holder == self.context.topology.node_id:
+            self._leases.release(path)
+        else:
+            await self.context.peers.recall(holder, path, timeout_s)
+
+    def _fence_disk(self, node: str, cause: str, slots: tuple[int, ...] | None) -> str:
+        """Another node has lost its disk: void all replies so far, and trace that (spec: FenceDisk)."""
+        self.context.fence.advance()
+        causes, total_slots = (cause,) if cause else (), len(self.context.topology.groups)
+        return self.context.tracer.emit(events.FenceDisk(cause=causes, of=node, slots=slots, total_slots=total_slots))
+
+    def _is_import_done(self) -> bool:
+        """The import cannot tell a forgotten deletion from a path never written, and would bring the object back."""
+        return self.tiering is None or self.tiering.importer.progress.is_done
