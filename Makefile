@@ -51,21 +51,21 @@ fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided b
 model: .venv/.ready  ## check every bounded model, the long ones too, and refute every broken twin (an hour or more)
 	$(BIN)/pytest --numprocesses $(JOBS) -vv spec/tests
 
-mutants: .venv/.ready  ## show that the checker catches every deliberate bug, and never the honest node
+mutants: .venv/.ready  ## show that the checker catches every deliberate bug, without false positives
 	$(BIN)/tracegen mutants --seeds 1..50
 
 sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, 500 stores, and incidents (40 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
-	$(BIN)/tracegen sim --seeds 1000000..1000199 --jobs $(JOBS)
-	$(BIN)/tracegen sim --seeds 2000000..2000199 --jobs $(JOBS)
-	$(BIN)/tracegen store --seeds 1..500
-	$(BIN)/tracegen incidents --seeds 1..20
+	$(BIN)/tracegen sim --target membership --seeds 1000000..1000199 --jobs $(JOBS)
+	$(BIN)/tracegen sim --target erasure --seeds 2000000..2000199 --jobs $(JOBS)
+	$(BIN)/tracegen sim --target store --seeds 1..500
+	$(BIN)/tracegen sim --target incidents --seeds 1..20
 
-honest: .venv/.ready  ## the same with 10,000, of which none may accuse the honest server
+sim-long: .venv/.ready  ## simulate 10,000 clusters, all of which must pass
 	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS) --tlc-every 200
 
-hunt: .venv/.ready  ## how soon the swarm finds each deliberate bug: a table
-	$(BIN)/tracegen mutants --backend sim --seeds 1..200 --jobs $(JOBS)
+sim-mutants: .venv/.ready  ## how soon the simulator finds each deliberate bug: a table
+	$(BIN)/tracegen mutants --backend sim --target cluster --blind --jobs $(JOBS)
 
 weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
 	$(BIN)/python -m integration.traces.corpus runs/corpus
@@ -78,14 +78,14 @@ engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, 
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
-	$(BIN)/tracegen volumes --seeds 1..1000
-	for mutant in tracegen/mutants/volumes/*.toml; do $(BIN)/tracegen volumes --mutant "$$mutant" || exit 1; done
+	$(BIN)/tracegen sim --target volumes --seeds 1..1000
+	$(BIN)/tracegen mutants --backend sim --target volumes
 	CLIENT_JOBS=full $(BIN)/pytest -m clients integration/block/test_closed.py
 
 log-tier: .venv/.ready  ## the log-authoritative tier: its models, 500 simulated runs, every mutant (30 minutes)
 	$(BIN)/checker model --spec logtiering
-	$(BIN)/tracegen log-tier --seeds 1..500
-	for mutant in tracegen/mutants/log-tier/*.toml; do $(BIN)/tracegen log-tier --seeds 1..200 --mutant "$$mutant" || exit 1; done
+	$(BIN)/tracegen sim --target log-tier --seeds 1..500
+	$(BIN)/tracegen mutants --backend sim --target log-tier
 
 guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
 	$(BIN)/pytest integration/block/in_guest.py

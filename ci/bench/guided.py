@@ -17,7 +17,7 @@ import typer
 
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
-from tracegen.search.guide.steer import Guide
+from tracegen.search.guidance import Guide
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events

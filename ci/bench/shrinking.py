@@ -20,8 +20,9 @@ import typer
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
+from tracegen.search.seeds import run_case
 from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink
-from tracegen.search.swarm.trial import try_seed
+from tracegen.systems.amberio.targets.case import Case
 
 OPERATIONS_MAX = 12
 FAULTS_MAX = 2
@@ -61,7 +62,7 @@ def measure(mutant: str, seeds: int) -> Row:
     room = Path(tempfile.mkdtemp(prefix="amberio-bench-"))
     try:
         for seed in range(1, seeds + 1):
-            outcome = try_seed(seed, (mutant,), room)
+            outcome = run_case(Case(seed), room, (mutant,))
             if not outcome.found:
                 continue
             if not outcome.kept:
@@ -87,7 +88,7 @@ def main(
     print("{:30}{:>5}{:>14}{:>9}   {:9}{:>5}{:>9}{:>7}".format("mutant", "seed", *titles))
     rows = []
     with ProcessPoolExecutor(jobs, get_context("forkserver")) as pool:
-        for row in pool.map(partial(measure, seeds=seeds), only or catalogue.names()):
+        for row in pool.map(partial(measure, seeds=seeds), only or catalogue.names("cluster")):
             rows.append(row)
             print(row, flush=True)
     small = sum(row.is_small for row in rows)

@@ -8,11 +8,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape
-from tracegen.search.swarm.pool import try_seeds
+from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.targets.case import Case
 
 IDLE_S = 10.0
 NODES = (1, 3, 7)
@@ -25,10 +26,10 @@ def main() -> None:
         print(f"{IDLE_S:g} simulated seconds, {count} idle nodes: {idle(count):.3f} s")
     jobs = os.cpu_count() or 1
     with tempfile.TemporaryDirectory() as keep:
-        outcomes = try_seeds(SEEDS, (), Path(keep), jobs)
+        outcomes = SeedSearch(Path(keep), jobs=jobs).results([Case(seed) for seed in SEEDS])
         operations, began_s, runs = 0, time.monotonic(), 0
         for outcome in outcomes:
-            operations += outcome.operations
+            operations += outcome.counts.get("operations", 0)
             runs += 1
         seconds = time.monotonic() - began_s
     print(f"{runs} runs of {operations / runs:.0f} operations on {jobs} processes: {60 * runs / seconds:,.0f} a minute")
@@ -36,18 +37,16 @@ def main() -> None:
 
 def idle(count: int) -> float:
     """CPU seconds needed to simulate IDLE_S seconds of a cluster of this size without clients."""
-    loop = SimLoop()
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, simulation(0) as sim:
         run_paths = RunPaths(Path(directory) / "run")
         run_paths.make()
-        cluster = SimCluster(ClusterShape(count, count, count // 2 + 1), run_paths, loop, "idle")
-        loop.run_until_complete(cluster.start())
+        cluster = SimCluster(ClusterShape(count, count, count // 2 + 1), run_paths, sim.loop, "idle")
+        sim.at_exit(cluster.close)
+        sim.run(cluster.start())
         began_s = time.process_time()
-        loop.run_until_complete(loop.sleep(IDLE_S))
+        sim.run(sim.loop.sleep(IDLE_S))
         seconds = time.process_time() - began_s
-        loop.run_until_complete(cluster.stop())
-        cluster.close()
-        loop.let_go()
+        sim.run(cluster.stop())
     return seconds
 
 

@@ -27,9 +27,7 @@ from checker.replay import replay
 from checker.tests.conftest import LockRun
 from integration.harness.dask_cluster import STOP_S, Farm, farm
 from integration.support.cluster import wait_until
-from tracegen.search.guide import steer
-from tracegen.search.guide import swarm as guided_swarm
-from tracegen.search.swarm import pool
+from tracegen.search import guidance
 
 pytestmark = pytest.mark.deep
 
@@ -62,14 +60,14 @@ def swarm(keep: Path, *arguments: str) -> tuple[int, dict[str, Any]]:
     """The exit code and the tally of `tracegen sim`, without what differs between any two runs."""
     result = CliRunner().invoke(
         tracegen.cli.main.app,
-        ["sim", "--tlc-every", "0", "--no-shrink", "--json", "--keep", str(keep), *MUTANT, *arguments],
+        ["sim", "--tlc-every", "0", "--no-shrink", "--json", "--runs", str(keep), *MUTANT, *arguments],
     )
     assert result.stdout, result.stderr
     tally = json.loads(result.stdout)
     for timing in ("seconds", "runs_a_minute"):
         del tally[timing]
     for failure in tally["failures"]:
-        del failure["seconds"]
+        del failure["cpu_s"]
         failure["kept"] = str(Path(failure["kept"]).relative_to(keep))
     tally["failures"].sort(key=lambda failure: failure["seed"])
     return result.exit_code, tally
@@ -88,10 +86,8 @@ def files(folder: Path) -> dict[str, bytes | None]:
 def test_a_swarm_with_a_worker_killed_midway_comes_to_what_this_machine_comes_to(
     two_workers: Farm, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, guided: tuple[str, ...]
 ) -> None:
-    monkeypatch.setattr(pool, "CHUNK_SEEDS", 4)
-    monkeypatch.setattr(steer, "FRESH_FIRST", 4)  # so that the results of the first half steer the second
-    monkeypatch.setattr(guided_swarm, "GENERATION", 4)
-    monkeypatch.setattr(guided_swarm, "CHUNK", 2)
+    monkeypatch.setattr(guidance, "FRESH_FIRST", 4)  # so that the results of the first half steer the second
+    monkeypatch.setattr(guidance, "GENERATION", 4)
     arguments = ("--seeds", SEEDS, *guided)
     with two_workers.killed_midway("one"):
         there = swarm(tmp_path / "there", "--cluster", two_workers.address, *arguments)
@@ -171,7 +167,7 @@ def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_pat
     # a shell's background job, as CI may use, ignores SIGINT, and so do its children
     heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); import tracegen.__main__ as t; t.main()"
     command = [sys.executable, "-c", heeding, "sim", "--seeds", "1..9999", "--cluster", two_workers.address]
-    with subprocess.Popen([*command, "--keep", str(tmp_path)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as sim:
+    with subprocess.Popen([*command, "--runs", str(tmp_path)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as sim:
         try:
             wait_until(lambda: len(two_workers.busy()) == 2)
             sim.send_signal(signal.SIGINT)
@@ -196,7 +192,7 @@ def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str
     lock.turns(1)
     lock.write()
     sim = CliRunner().invoke(
-        tracegen.cli.main.app, ["sim", "--seeds", "1..2", "--keep", str(tmp_path / "kept"), "--cluster", address, *more]
+        tracegen.cli.main.app, ["sim", "--seeds", "1..2", "--runs", str(tmp_path / "kept"), "--cluster", address, *more]
     )
     arguments = ["verify", str(lock.path), "--manifest", str(lock.manifest), "--cluster", address, *more]
     check = CliRunner().invoke(checker.cli.main.app, arguments)

@@ -79,7 +79,7 @@ ELSEWHERE: Final = (
 
 def of(*files: str) -> list[str]:
     """The mutants that change only files whose names begin with one of these."""
-    every = {name: catalogue.find(name).files for name in catalogue.seen_by("trace", "history", "run")}
+    every = {name: catalogue.find(name).files for name in catalogue.names("cluster")}
     return [name for name, changed in every.items() if all(file.startswith(files) for file in changed)]
 
 

@@ -40,7 +40,7 @@ OVERVIEW = "".join(
     (ROOT / name).read_text(encoding="utf-8")
     for name in ("README.md", "docs/reference/commands.md", "docs/tutorial/cluster.md")
 )
-QUICK = ("tracegen list", "python -m impl.server --help")
+QUICK = ("tracegen scenarios", "python -m impl.server --help")
 ELSEWHERE = {
     "make test": ".ci/run",
     "make image": "tracegen/systems/amberio/tests/test_docker_run.py",
@@ -54,12 +54,11 @@ ELSEWHERE = {
     "checker new-spec": "checker/tests/test_new_spec.py",
     "checker history": "checker/tests/history/test_command.py",
     "checker model": "checker/tests/test_model.py",
-    "tracegen sim --seeds": "tracegen/search/tests/test_swarm.py",
+    "tracegen sim --seeds": "tracegen/search/tests/test_seeds.py",
     "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
-    "tracegen behaviours": "tracegen/systems/amberio/tests/sim/test_behaviours.py",
+    "tracegen sim --target behaviours": "tracegen/systems/amberio/tests/sim/test_behaviours.py",
     "tracegen soak": "tracegen/search/tests/test_soak.py",
     "tracegen replay": "tracegen/search/tests/test_soak.py",
-    "tracegen rejudge": "tracegen/search/tests/test_soak.py",
     "tracegen mutants": "tracegen/search/tests/test_mutants.py",
     "tracegen s3": "tracegen/systems/s3/tests/test_certificate.py",
     "tracegen system": "tracegen/systems/tests/test_systems.py",

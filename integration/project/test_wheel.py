@@ -150,7 +150,7 @@ def test_a_new_spec_is_written(shell: Shell, tmp_path: Path) -> None:
         ("cluster", "tracegen sim --seeds 1 --cluster tcp://127.0.0.1:1"),
         ("grpc", "tracegen run mixed-apis"),
         ("iceberg", "tracegen run tables-under-faults --backend sim"),
-        ("power", "tracegen crash --seeds 1"),
+        ("power", "tracegen sim --target crash --seeds 1"),
     ],
 )
 def test_a_missing_extra_is_named_in_one_line(extra: str, command: str, shell: Shell) -> None:

@@ -18,7 +18,7 @@ from impl.tests import schema
 from integration.traces.recombination import MANIFEST, write
 from integration.traces.stories import honest_stories
 from integration.traces.tiering_forgeries import tiering_forgeries
-from tracegen.search.guide.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
+from tracegen.search.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
 from tracegen.systems.amberio.watch import events, register
 
 pytestmark = pytest.mark.gate

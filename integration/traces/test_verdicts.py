@@ -32,7 +32,7 @@ from integration.traces.recombination import (
     run_of_processes,
     run_of_simulator,
 )
-from tracegen.search.guide.coverage import OF_THE_ARCHIVE
+from tracegen.search.coverage import OF_THE_ARCHIVE
 
 JUDGED: Final = str(Path(__file__).parent / "judged.toml")
 ONE_KEY: Final = str(Path(__file__).parent / "one-key.toml")

@@ -7,7 +7,7 @@
 (*                                                                         *)
 (* A page holds one value: the transaction that wrote it, or 0.  A write   *)
 (* of a page is atomic here.  The code makes it so by logging an image of  *)
-(* the page, which `tracegen log-tier` tests with torn writes.             *)
+(* the page, which `tracegen sim` tests with torn writes.                  *)
 (* Analysis changes nothing on the disk, and so is one step.               *)
 (***************************************************************************)
 EXTENDS FiniteSets, Integers, Sequences

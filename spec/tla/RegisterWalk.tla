@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* Random behaviours of RegisterMC, from spec to code: each step is        *)
 (* printed on one line, with its parameters and the state that it leads    *)
-(* to.  `tracegen behaviours` has TLC generate them, and drives the        *)
+(* to.  `tracegen sim` has TLC generate them, and drives the               *)
 (* server's own acceptors, proposer and storage through the same steps.    *)
 (*                                                                         *)
 (* Nothing is checked here and nothing searched, so the bounds of          *)

@@ -10,36 +10,22 @@ EXIT_CODES: Final = {
         "it is, but something else went wrong, such as a node that ended by itself: see the node's log",
         "it is no evidence, or could not be made",
     ),
-    "list": ExitCodes("done", "", ""),
-    "describe": ExitCodes("done", "", "there is no such scenario, or its file has faults: they are listed"),
+    "scenarios": ExitCodes("done", "", "a scenario is unknown, its file has errors, or it could not be simulated"),
     "demo": ExitCodes(
         "accepted",
         "refused, or a node misbehaved: the report says how",
         "could not be run or checked",
     ),
     "mutants": ExitCodes(
-        "all caught, and the honest server never accused",
-        "a mutant escaped, or the honest server was accused: the table says which, and where its run is",
-        "some run could not be judged",
-    ),
-    "behaviours": ExitCodes(
-        "code and specification agree",
-        "they differ: the output has the first step where they do",
-        "could not be tried",
+        "all caught, and the unmutated server passes",
+        "a mutant escaped, or a run fails without one: the output names it",
+        "some run could not be checked",
     ),
     "clean": ExitCodes("nothing is left", "", "the engine cannot be used"),
-    "crash": ExitCodes(
-        "nothing was found (with --mutant: it was found)",
-        "something was found: the output has the state of the disk (with --mutant: nothing was found)",
-        "could not be tried",
-    ),
-    "rejudge": ExitCodes(
-        "every verdict is what it was, and runs never judged before are accepted",
-        "some verdict is another one: the output names the runs",
-        "one cannot be judged",
-    ),
     "replay": ExitCodes(
-        "the verdict is the same", "it is another one: look for what the seed does not decide", "it cannot be run again"
+        "every verdict is the same (with --check-only: accepted, if there was none)",
+        "one differs: the output names the run",
+        "a run cannot be repeated or checked",
     ),
     "shrink": ExitCodes(
         "a small scenario was written, and TLC refuses it too, if its trace is what is wrong",
@@ -52,7 +38,6 @@ EXIT_CODES: Final = {
         "shows it)",
         "some run could not be made",
     ),
-    "coverage": ExitCodes("done", "", "a scenario is unknown, or could not be simulated"),
     "soak": ExitCodes(
         "runs were accepted, and none failed",
         "some failed: they are kept, and `tracegen replay` runs them again",
@@ -67,26 +52,6 @@ EXIT_CODES: Final = {
         "no promise is broken",
         "one is: the output has the requests that show it",
         "no verdict: the device cannot be reached, written, or read back",
-    ),
-    "volumes": ExitCodes(
-        "nothing was found (with --mutant: some seed shows it)",
-        "something was found: the run is kept (with --mutant: no seed shows it)",
-        "could not be tried",
-    ),
-    "log-tier": ExitCodes(
-        "nothing was found (with --mutant: some seed shows it)",
-        "something was found: the run is kept (with --mutant: no seed shows it)",
-        "could not be tried",
-    ),
-    "store": ExitCodes(
-        "nothing was found (with --mutant: some seed shows it)",
-        "something was found (with --mutant: no seed shows it)",
-        "could not be tried",
-    ),
-    "incidents": ExitCodes(
-        "every promise held (with --mutant: some incident shows it)",
-        "some promise was broken (with --mutant: no incident shows it)",
-        "could not be tried",
     ),
     "system": ExitCodes(
         "accepted, and every kind of fault took effect",

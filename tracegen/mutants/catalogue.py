@@ -1,9 +1,10 @@
-"""The mutants: each file in `patches/` is one. Users can supply others, as files of the same format or unified diffs.
+"""The mutants: each file below `patches/` is one. Users can supply others, in the same format or as unified diffs.
 
-A file states which promise the mutant breaks, which checks must catch it (one of them is enough; by default, any), and
-what is changed:
+A file states the promise that the mutant breaks; the targets of the simulator that must each catch it, as `target` or
+`target/scenario`; optionally the checks of which one must do so; and what is changed:
 
     breaks = "a quorum is asked"
+    caught_in = ["cluster", "incidents/body-is-lost"]
     caught_by = ["trace", "history"]
 
     [[change]]
@@ -17,18 +18,14 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import groupby
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from checker.resources import package_directory
 from tracegen.core.errors import HarnessError
-from tracegen.mutants.groups import Place
 from tracegen.mutants.start import NotFoundOnce, changed
-from tracegen.systems.amberio.watch.findings import By
 
-Side = By | Literal["crash"]
-"""What can catch a mutant: one of the checks of a run, or `tracegen crash`."""
 PATCHES: Final = package_directory("tracegen.mutants") / "patches"
 SOURCES: Final = package_directory("tracegen").parent
 """File names in mutants are relative to this directory."""
@@ -44,17 +41,29 @@ class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     replace: str
 
 
-class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A deliberate bug. `caught_by`: at least one of these checks must catch it.
+class Place(NamedTuple):
+    """The characters of a file that a mutant replaces."""
 
-    `scenario` names a scenario that catches it in the simulator, for a mutant that drawn ones rarely or never do.
-    """
+    file: str
+    start: int
+    end: int
+
+    def overlaps(self, other: "Place") -> bool:
+        return self.file == other.file and self.start < other.end and other.start < self.end
+
+
+class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A deliberate bug. It names a scenario if generated ones rarely or never catch it."""
 
     change: tuple[Change, ...]
     breaks: str = "(its file does not say)"
-    caught_by: tuple[Side, ...] = ("trace", "history", "run", "crash")
-    target: str = "cluster"
-    scenario: str = ""
+    caught_in: tuple[str, ...] = ("cluster",)
+    caught_by: tuple[Literal["trace", "history", "run", "harness"], ...] = ("trace", "history", "run")
+
+    @property
+    def targets(self) -> dict[str, str]:
+        """The targets that catch it, each with its scenario, or ""."""
+        return {target: scenario for target, _, scenario in (each.partition("/") for each in self.caught_in)}
 
     @property
     def files(self) -> tuple[str, ...]:
@@ -73,15 +82,9 @@ def files() -> dict[str, Path]:
 
 
 @cache
-def names(target: str = "cluster") -> tuple[str, ...]:
-    """The mutants that this target of the simulator catches."""
-    return tuple(name for name in files() if find(name).target == target)
-
-
-@cache
-def seen_by(*sides: Side) -> tuple[str, ...]:
-    """The mutants that one of these checks must catch."""
-    return tuple(name for name in names() if set(find(name).caught_by) & set(sides))
+def names(target: str | None = None) -> tuple[str, ...]:
+    """Those that this target of the simulator catches, or all."""
+    return tuple(name for name in files() if target is None or target in find(name).targets)
 
 
 def find(name: str) -> Mutant:

@@ -6,21 +6,12 @@ only in a run of its own. One mutant may hide another in a group, so that fewer 
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
+
+from tracegen.mutants.catalogue import Place
 
 Failure = TypeVar("Failure")
 Group = tuple[str, ...]
-
-
-class Place(NamedTuple):
-    """The characters of a file that a mutant replaces."""
-
-    file: str
-    start: int
-    end: int
-
-    def overlaps(self, other: "Place") -> bool:
-        return self.file == other.file and self.start < other.end and other.start < self.end
 
 
 def grouped(places: Mapping[str, Sequence[Place]], size_max: int) -> list[Group]:

@@ -1,23 +1,21 @@
 """Applies mutants to a process: to a node by its command line, to the simulator by running it in a separate process.
 
-Code that has been imported cannot be changed any more. So no process ever has both the honest code and a mutant's.
+Code that has been imported cannot be changed any more. So no process ever has both the original code and a mutant's.
 """
 
-import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
+from tracegen.backends.child import call_in_child
 from tracegen.backends.spawning import die_with_parent
-from tracegen.mutants.catalogue import changes_of
+from tracegen.mutants.catalogue import Change, changes_of
 from tracegen.mutants.start import PROGRAM, install
-from tracegen.search.swarm.child import Child
 
 _here: list[str] = []
 """The mutants of this process."""
-_of_thread: Final = threading.local()
 
 
 def mutants_here() -> tuple[str, ...]:
@@ -25,10 +23,13 @@ def mutants_here() -> tuple[str, ...]:
     return tuple(_here)
 
 
-def begin(mutants: Sequence[str]) -> None:
-    """Apply these mutants in a new process, before it imports any code that they change."""
+def begin(mutants: Sequence[str], changes: Sequence[Change] = ()) -> None:
+    """Apply these mutants in a new process, before it imports any code that they change.
+
+    `changes` are theirs, if they have been read already.
+    """
     die_with_parent()  # a mutant may never terminate
-    install([msgspec.to_builtins(change) for change in changes_of(mutants)])
+    install([msgspec.to_builtins(change) for change in changes or changes_of(mutants)])
     _here[:] = mutants
 
 
@@ -44,14 +45,5 @@ def with_changes(command: Sequence[str], changes: Path, start: Path = PROGRAM) -
 
 
 def call_with(mutants: Sequence[str], function: Callable[..., Any], *arguments: object) -> Any:
-    """Call a function in a process that has exactly these mutants, like `call_in_child`.
-
-    The process is reused for this thread's next call with the same mutants.
-    """
-    known: tuple[tuple[str, ...], Child] | None = getattr(_of_thread, "known", None)
-    if known is None or known[0] != tuple(mutants) or not known[1].is_alive:
-        if known is not None:
-            known[1].end()
-        first = f"from {__name__} import begin; begin({list(mutants)!r})"
-        known = _of_thread.known = (tuple(mutants), Child(first))
-    return known[1].call(function, *arguments)
+    """Call a function in a process that has exactly these mutants, like `call_in_child`."""
+    return call_in_child(function, *arguments, first=f"from {__name__} import begin; begin({list(mutants)!r})")

@@ -1,1 +1,1 @@
-"""Searches for failing runs, and reduces them: seeds, coverage guidance, soak tests and shrinking."""
+"""Searches over many runs: for failing seeds, for runs that catch mutants, for small reproductions, and soak tests."""

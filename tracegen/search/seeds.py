@@ -1,35 +1,165 @@
-"""Parses seeds on the command line: `7`, `1..50`, or `@FILE`."""
+"""Runs many cases of any target: in this process, in several, or on a Dask cluster, with bounded work in flight.
 
-import re
+A run's directory is kept only if it is needed. If a Dask worker dies, its cases are run again elsewhere. This is safe:
+workers store nothing, and the same case gives the same run.
+"""
+
+import gc
+import io
+import os
+import shutil
+import tempfile
+import traceback
+import zipfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import count, islice
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
+from checker.dask_cluster import Call, DaskCluster, connect
+from checker.errors import CannotCheck
 from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import IN_MEMORY, RunPaths
+from tracegen.mutants.process import call_with, mutants_here
+from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.targets.table import find_target
 
-SEEDS_MAX: Final = 100_000
+CHUNK_CASES: Final = 10
+"""The most cases that a process runs before it reports them."""
+CHUNKS_MIN: Final = 4
+"""Few cases are split into smaller chunks, so that they still run in parallel."""
+SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
+"""The packages that determine a result; their versions must match on all machines."""
 
-
-def parse_seeds(text: str) -> tuple[int, ...]:
-    """The seeds of `7`, `1..50` or `@FILE`; none for an empty string. Raises HarnessError if the text is invalid."""
-    if not text:
-        return ()
-    if text.startswith("@"):
-        return read_seeds(Path(text[1:]))
-    found = re.fullmatch(r"(\d{1,9})(?:\.\.(\d{1,9}))?", text)
-    if found is None:
-        raise HarnessError(f"--seeds is {text!r}; use a number such as 7, or a range such as 1..50")
-    first, last = int(found[1]), int(found[2] or found[1])
-    if not first <= last < first + SEEDS_MAX:
-        raise HarnessError(f"--seeds is {text!r}; use a range that goes up, with {SEEDS_MAX:,} seeds at most")
-    return tuple(range(first, last + 1))
+Chunk = Sequence[tuple[Case, bool]]
+"""Cases for one process, and whether each is to be kept even if it passes."""
+RunCases = Callable[[Sequence[Case]], Iterator[RunResult]]
 
 
-def read_seeds(file: Path) -> tuple[int, ...]:
-    """The seeds in a file, one on each line, in that order. Raises HarnessError."""
-    try:
-        words = file.read_bytes().split()
-    except OSError as error:
-        raise HarnessError(f"{file} cannot be read: {error.strerror}; `tracegen sim --rank FILE` writes one") from None
-    if not 0 < len(words) <= SEEDS_MAX or not all(re.fullmatch(rb"\d{1,9}", word) for word in words):
-        raise HarnessError(f"{file} is not a list of seeds; write 1 to {SEEDS_MAX:,} numbers, one on each line")
-    return tuple(dict.fromkeys(map(int, words)))
+def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool = False) -> RunResult:
+    """Run one case, in a process that has these mutants. Raises HarnessError if this machine cannot run its target.
+
+    Its directory is kept below `runs` if it has findings, or with `keep` if it is adequate and TLC can check it.
+    """
+    if tuple(mutants) != mutants_here():
+        result: RunResult = call_with(mutants, partial(run_case, case, runs, mutants, keep=keep))
+        return result
+    began_s = _cpu_s()
+    with tempfile.TemporaryDirectory(
+        prefix="amberio-sim-", dir=IN_MEMORY if case.backend == "sim" else None
+    ) as scratch:
+        run_paths = RunPaths(Path(scratch) / case.name)
+        try:
+            result = find_target(case.target).simulate(case, run_paths)
+        except HarnessError:
+            raise
+        except Exception:  # one seed must not end a search of thousands
+            result = RunResult.of([traceback.format_exc()], by=HARNESS)
+        if (result.found and run_paths.root.exists()) or (keep and result.is_adequate and run_paths.run.exists()):
+            result = replace(result, kept=str(shutil.move(run_paths.root, _vacated(runs / case.name))))
+    gc.collect(1)  # nothing is collected during a simulation, so all of its objects are young
+    return replace(result, case=case.name, seed=case.seed, cpu_s=round(_cpu_s() - began_s, 2))
+
+
+@dataclass(frozen=True)
+class SeedSearch:
+    """Where and how cases run. `cluster` is the address of a Dask scheduler; without one, `jobs` processes work here.
+
+    About every `keep_every`th run is kept even if it passes.
+    """
+
+    runs: Path
+    mutants: tuple[str, ...] = ()
+    jobs: int = 1
+    cluster: str | None = None
+    keep_every: int = 0
+
+    def results(self, cases: Sequence[Case]) -> Iterator[RunResult]:
+        """Run all cases, and yield their results in no particular order. Raises HarnessError if workers fail."""
+        with self.workers() as run_cases:
+            yield from run_cases(cases)
+
+    @contextmanager
+    def workers(self) -> Iterator[RunCases]:
+        """Like `results`, for several batches of cases on the same workers."""
+        chunks = partial(self._chunks, count(1))
+        if self.cluster is not None:
+            try:
+                with connect(self.cluster, SAME_EVERYWHERE) as cluster:
+                    yield lambda cases: self._on_cluster(cluster, chunks(cases))
+            except CannotCheck as error:
+                raise HarnessError(str(error)) from error
+        elif self.jobs == 1:
+            yield lambda cases: (each for chunk in chunks(cases) for each in _run_chunk(chunk, self.runs, self.mutants))
+        else:
+            with ThreadPoolExecutor(self.jobs) as pool:
+                yield lambda cases: self._in_processes(pool, chunks(cases))
+
+    def _chunks(self, numbers: Iterator[int], cases: Sequence[Case]) -> Iterator[Chunk]:
+        size = max(1, min(CHUNK_CASES, len(cases) // CHUNKS_MIN))
+        for at in range(0, len(cases), size):
+            yield [
+                (case, self.keep_every > 0 and next(numbers) % self.keep_every == 0) for case in cases[at : at + size]
+            ]
+
+    def _in_processes(self, pool: ThreadPoolExecutor, chunks: Iterator[Chunk]) -> Iterator[RunResult]:
+        running: set[Future[list[RunResult]]] = set()
+        while True:
+            for chunk in islice(chunks, self.jobs - len(running)):
+                running.add(pool.submit(call_with, self.mutants, _run_chunk, chunk, self.runs, self.mutants))
+            if not running:
+                return
+            done, running = wait(running, return_when=FIRST_COMPLETED)
+            for finished in done:
+                yield from finished.result()
+
+    def _on_cluster(self, cluster: DaskCluster, chunks: Iterable[Chunk]) -> Iterator[RunResult]:
+        calls = (
+            Call(
+                f"{chunk[0][0].name} to {chunk[-1][0].name}",
+                call_with,
+                (self.mutants, _run_packed, chunk, self.mutants),
+            )
+            for chunk in chunks
+        )
+        for results, archive in cluster.each(calls):
+            here = [replace(each, kept=each.kept and str(_vacated(self.runs / each.case))) for each in results]
+            with zipfile.ZipFile(io.BytesIO(archive)) as packed:
+                packed.extractall(self.runs)
+            yield from here
+
+
+def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str]) -> list[RunResult]:
+    results, is_due = [], False
+    for case, keep in chunk:
+        results.append(run_case(case, runs, mutants, keep=is_due or keep))
+        is_due = (is_due or keep) and not results[-1].kept  # an inadequate run is no evidence: keep the next one
+    return results
+
+
+def _run_packed(chunk: Chunk, mutants: Sequence[str]) -> tuple[list[RunResult], bytes]:
+    """Runs on a worker's machine. The kept runs come back as a ZIP archive."""
+    archive = io.BytesIO()
+    with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as runs:
+        results = _run_chunk(chunk, Path(runs), mutants)
+        with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as packed:
+            for path in sorted(Path(runs).rglob("*")):
+                packed.write(path, path.relative_to(runs))
+    return results, archive.getvalue()
+
+
+def _vacated(directory: Path) -> Path:
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    return directory
+
+
+def _cpu_s() -> float:
+    """The processor time of this process, and of its children that have ended."""
+    return sum(os.times()[:4])

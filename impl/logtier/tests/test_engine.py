@@ -1,4 +1,4 @@
-"""The hot tier's engine against a list of entries. `tracegen log-tier` crashes it after every write."""
+"""The hot tier's engine against a list of entries. `tracegen sim --target log-tier` crashes it after every write."""
 
 import random
 import tempfile

@@ -1,6 +1,7 @@
 """What every engine of `impl/storage/engines.py` must hold and answer (model.py), whatever happens to its disk.
 
-Here the disk is `power.py`, which sees SQLite and the `Disk` door. `tracegen crash --engine` sees every system call.
+Here the disk is `power.py`, which sees SQLite and the `Disk` door. `tracegen sim --target crash` sees every system
+call.
 """
 
 import shutil

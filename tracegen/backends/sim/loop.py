@@ -182,7 +182,9 @@ class SimLoop(asyncio.BaseEventLoop):
         return self._now_s
 
     def let_go(self) -> None:
-        """The run is over: drop all timers and close the loop, without warnings about unfinished work."""
+        """The run is over: end all tasks and timers, and close the loop, without warnings about unfinished work."""
+        for owner in self._owners:
+            owner.forget()
         self._timers.clear()
         self.close()
 

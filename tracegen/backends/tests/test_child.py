@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tracegen.backends.child import call_in_child
 from tracegen.core.errors import HarnessError
-from tracegen.search.swarm.child import call_in_child
 
 WAIT_S = 30.0
 
@@ -50,14 +50,14 @@ def test_a_call_that_ends_its_process_is_a_mistake_with_a_cause_and_the_next_has
     ending: object, argument: int | None, expected: str
 ) -> None:
     before = call_in_child(os.getpid)
-    with pytest.raises(HarnessError, match=f"a process of the swarm died {expected}"):
+    with pytest.raises(HarnessError, match=f"a worker process died {expected}"):
         call_in_child(ending, *([] if argument is None else [argument]))  # type: ignore[arg-type]
     assert call_in_child(os.getpid) not in (before, os.getpid())
 
 
 def test_a_process_ends_with_the_one_that_started_it_however_that_ends() -> None:
     program = (
-        "import os, time; from tracegen.search.swarm.child import call_in_child; "
+        "import os, time; from tracegen.backends.child import call_in_child; "
         "print(call_in_child(os.getpid), flush=True); time.sleep(600)"
     )
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as parent:

@@ -1,15 +1,16 @@
 """The command line: mistakes cost a line and exit code 2, and the output of --help and list."""
 
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.cli.main import app
+from tracegen.cli.main import GROUPS, app
 from tracegen.core.scenario import names
 from tracegen.mutants import catalogue
 
-COMMANDS = ("run", "list", "describe", "demo", "mutants", "sim", "clean", "soak", "replay", "rejudge")
+COMMANDS = [name for commands in GROUPS.values() for name in commands]
 
 
 def invoke(*arguments: str) -> tuple[int, str]:
@@ -26,21 +27,32 @@ def test_help_shows_an_example_and_the_exit_codes(command: str) -> None:
     assert "Exit code" in text
 
 
+def test_the_overview_has_each_summary_on_one_line_of_80_columns() -> None:
+    text = CliRunner().invoke(app, ["-h"], env={"COLUMNS": "80"}).output
+    for group, commands in GROUPS.items():
+        assert group in text
+        assert [name for name, each in commands.items() if (each.__doc__ or "").splitlines()[0] not in text] == []
+
+
+def test_the_version_is_printed() -> None:
+    assert invoke("--version") == (0, f"tracegen {version('amberio')}\n")
+
+
 def test_list_names_every_scenario() -> None:
-    code, text = invoke("list")
+    code, text = invoke("scenarios")
     assert code == 0
     assert all(f"  {name} " in text for name in names())
 
 
 def test_describe_shows_when_the_faults_of_a_seed_strike() -> None:
-    code, text = invoke("describe", "demo", "--seed", "3")
+    code, text = invoke("scenarios", "demo", "--seed", "3")
     assert code == 0
     assert "kill n1 for 0.5 s, in the middle of a write" in text
     assert "seed 3" in text
 
 
 def test_describe_shows_which_archive_is_behind_the_cluster() -> None:
-    code, text = invoke("describe", "archive-throttling")
+    code, text = invoke("scenarios", "archive-throttling")
     assert code == 0
     assert (
         "archive   s3, write_back; archive-throttling/k000...: write_through; archive-throttling/k001...: none" in text
@@ -52,10 +64,13 @@ def test_describe_shows_which_archive_is_behind_the_cluster() -> None:
     ("arguments", "expected"),
     [
         (("run", "no-such"), "no scenario is called 'no-such'; there are: "),
-        (("describe", "no-such"), "no scenario is called 'no-such'; there are: "),
+        (("scenarios", "no-such"), "no scenario is called 'no-such'; there are: "),
         (("run", "quiet", "--backend", "podman"), "--backend is 'podman'"),
         (("run", "quiet", "--mutant", "no-such"), "no mutant is called 'no-such'; there are: " + catalogue.names()[0]),
-        (("mutants", "--only", "no-such"), "no mutant is called 'no-such'"),
+        (("sim", "--target", "no-such"), "no target is called 'no-such'; there are: cluster, "),
+        (("sim", "--target", "incidents", "flood"), "body-is-lost"),
+        (("sim", "--target", "crash", "--mutant", "no-such"), "rename-before-fsync"),
+        (("mutants", "no-such"), "no mutant is called 'no-such'"),
         (("mutants", "--seeds", "many"), "--seeds is 'many'; use a number such as 7, or a range such as 1..50"),
         (("mutants", "--seeds", "9..3"), "--seeds is '9..3'; use a range that goes up"),
     ],

@@ -9,7 +9,7 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.errors import ScenarioError
 from tracegen.core.scenario import Scenario
 from tracegen.faults.inject import NEMESES
-from tracegen.mutants.trials import on_real_nodes
+from tracegen.search.mutants import on_real_nodes
 
 BEGIN = 'name = "x"\nsays = "something"\nduration_s = 8.0\n'
 

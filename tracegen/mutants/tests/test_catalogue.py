@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.start import PROGRAM, changed
+from tracegen.systems.amberio.targets.table import cases_of
 
 lines = st.lists(st.integers(0, 99).map("line {}\n".format), min_size=1, max_size=40, unique=True)
 
@@ -29,8 +29,15 @@ def test_a_mutant_fits_the_source_as_it_is_and_leaves_python(name: str) -> None:
         assert compile(changed(source, own), file, "exec") != compile(source, file, "exec")
 
 
-def test_shown_by_names_a_scenario_that_exists() -> None:
-    assert {catalogue.find(name).scenario for name in catalogue.names()} <= {"", *scenarios.names()}
+def test_mutants_name_targets_and_scenarios_that_exist() -> None:
+    for target, scenario in {where for name in catalogue.names() for where in catalogue.find(name).targets.items()}:
+        assert cases_of(target, [scenario] if scenario else [])
+
+
+@pytest.mark.parametrize("folder", [catalogue.PATCHES, catalogue.SOURCES / "tracegen/scenarios"])
+def test_no_two_areas_use_the_same_name(folder: Path) -> None:
+    names = [file.name for file in folder.rglob("*.toml")]
+    assert len(set(names)) == len(names)
 
 
 def test_each_mutant_breaks_a_promise_of_its_own() -> None:

@@ -7,10 +7,9 @@ its own. The liveness writes that follow them are kept, as ordinary operations.
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
-import typer
 
 from checker.history.amberio.operations import ObjectOperation, read_operations
 from tracegen.core import scenario as scenarios
@@ -29,9 +28,6 @@ from tracegen.systems.amberio.workload.first import FIRST
 
 LAST_LOOK: Final = "final-"
 T = TypeVar("T")
-Trusted = Annotated[
-    list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
-]
 
 
 class _Mutants(msgspec.Struct):

@@ -1,4 +1,4 @@
 """Soak tests: runs on real nodes, drawn from seeds (`draw.py`), checked, and kept if they fail (`soaking.py`).
 
-`again.py` checks kept runs again or repeats them; `command.py` has the commands.
+`again.py` checks kept runs again or repeats them.
 """

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from tracegen.cli.main import app
+from tracegen.cli.options import parse_seeds
 from tracegen.core.errors import HarnessError
-from tracegen.search.guide.ranking import features, ranked
-from tracegen.search.seeds import parse_seeds
+from tracegen.search.coverage import features, ranked
 from tracegen.systems.amberio.watch.reached import Reached
 
 STATES = st.frozensets(st.tuples(st.sampled_from(("Accept", "Ship")), st.sampled_from("abc")))
@@ -40,9 +40,11 @@ def test_a_file_without_seeds_is_refused(content: str | None, tmp_path: Path) ->
 @pytest.mark.deep
 def test_a_hunt_compares_drawn_seeds_with_those_that_a_swarm_has_ranked(tmp_path: Path) -> None:
     file = tmp_path / "best.txt"
-    swarm = f"sim --seeds 10..13 --jobs 1 --tlc-every 0 --keep {tmp_path} --rank {file}"
+    swarm = f"sim --seeds 10..13 --jobs 1 --tlc-every 0 --runs {tmp_path} --rank {file}"
     assert CliRunner().invoke(app, swarm).exit_code == 0
     best = parse_seeds(f"@{file}")
     assert sorted(best) == [10, 11, 12, 13] != list(best)
-    hunt = f"mutants --backend sim --only reuse-generation --jobs 1 --runs {tmp_path} --ranked {file} --json"
-    assert [each["seed"] for each in json.loads(CliRunner().invoke(app, hunt).stdout)["ranked"]] == [best[0]]
+    hunt = f"mutants --backend sim reuse-generation --jobs 1 --runs {tmp_path} --ranked {file} --json"
+    assert [each["caught"]["seed"] for each in json.loads(CliRunner().invoke(app, hunt).stdout)["ranked"].values()] == [
+        best[0]
+    ]

@@ -107,10 +107,10 @@ def test_a_run_that_is_accepted_is_counted_and_not_kept(tmp_path: Path) -> None:
 
 
 def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: Soaked) -> None:
-    assert invoke("rejudge", str(Path(failed.run).parent))[0] == 0, "it is refused as it was"
+    assert invoke("replay", "--check-only", str(Path(failed.run).parent))[0] == 0, "it is refused as it was"
     verdict = Path(failed.run) / "verdict.json"
     verdict.write_bytes(msgspec.json.encode(verdict_with("accepted")))
-    code, text = invoke("rejudge", failed.run)
+    code, text = invoke("replay", "--check-only", failed.run)
     assert code == 1
     assert "was accepted, is refused" in text
     assert "1 runs, 1 with another verdict" in text
@@ -119,7 +119,7 @@ def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: S
 def test_a_replay_of_a_simulated_run_comes_to_the_same_verdict(failed: Soaked) -> None:
     code, text = invoke("replay", failed.run)
     assert code == 0, text
-    assert "was refused, is refused: the same" in text
+    assert "was refused, is refused" in text and "0 with another verdict" in text
 
 
 def test_what_is_no_run_cannot_be_replayed(tmp_path: Path) -> None:

@@ -16,8 +16,8 @@ from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw
 # A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is
 # always a quorum to come back to: a node is declared dead, or the factor changed, only in runs that lose no copies.
 
-CHANGES_SEEDS: Final = range(1_000_000, 2_000_000)
-BRIEF_SEEDS: Final = range(3_000_000, 4_000_000)
+REDRAW_STRIDE: Final = 1_000_000
+"""A scenario that is too large for `brief` is drawn again from a seed this far away."""
 BRIEF_S: Final = 3.0
 BRIEF_LONGER_S: Final = 1.0
 LONGER_S: Final = 4.0
@@ -33,6 +33,11 @@ FACTOR_MAX: Final = 5
 STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pause")
 
 
+def membership(seed: int) -> Scenario:
+    """A random scenario with changes of membership."""
+    return with_changes(seed, draw(seed))
+
+
 def with_changes(seed: int, scenario: Scenario) -> Scenario:
     """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
     rng = random.Random(f"{seed}/swarm/changes")
@@ -45,7 +50,7 @@ def brief(seed: int) -> Scenario:
 
     It costs about half as much, and a larger share of its operations and faults meet a move.
     """
-    drawn = (draw(seed + turn * len(BRIEF_SEEDS)) for turn in count())
+    drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
     scenario = next(each for each in drawn if _is_small(each))
     scenario = replace(scenario, name=f"swarm-{seed}", says=f"What seed {seed} draws.", seed=seed)
     return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
@@ -118,7 +123,6 @@ def _without(nodes: list[str], going: list[str]) -> list[str]:
 # A stripe that has just been acknowledged tolerates one loss, so at most one fault destroys copies. Some clusters
 # change their code as nodes restart, and some their membership.
 
-CODE_SEEDS: Final = range(2_000_000, 3_000_000)
 CODES: Final = {"rs 2+1": 5, "rs 2+2": 4, "rs 3+2": 3, "rs 4+2": 4, "lrc 4+2+1": 2, "rs 6+3": 1, "replication 2": 1}
 """The weight of each; wide ones cost more."""
 SIZES: Final = (SizeRange(1, 16, 2000), SizeRange(3, 66_000, 140_000))
@@ -126,6 +130,11 @@ SLOWER: Final = 3
 GRACE_S: Final = (0.1, 0.5, 2.0)
 CHANGES_SHARE: Final = 0.25
 CONVERTS_SHARE: Final = 0.3
+
+
+def erasure(seed: int) -> Scenario:
+    """A random scenario with an erasure code."""
+    return with_a_code(seed, draw(seed))
 
 
 def with_a_code(seed: int, scenario: Scenario) -> Scenario:
@@ -168,32 +177,23 @@ def with_a_code(seed: int, scenario: Scenario) -> Scenario:
 
 # -- glitches
 
-GLITCH_SEEDS: Final = range(4_000_000, 5_000_000)
 PERIODS_S: Final = (0.3, 1.0, 3.0)
 LONGEST_MS: Final = (100.0, 500.0, 1500.0)
 
 
-def draw_with_glitches(seed: int) -> Scenario:
+def glitches(seed: int) -> Scenario:
     """A quarter of these change their membership, and a quarter have an erasure code."""
     rng, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
     if extend := rng.choice((None, None, with_changes, with_a_code)):
         scenario = extend(seed, scenario)
     period_s, delay_ms = rng.choice(PERIODS_S), rng.choice(LONGEST_MS)
-    glitches = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
+    glitching = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
     # whether an old copy of a disk is noticed depends on what has got through
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
-    return replace(scenario, faults=(*others, glitches))
+    return replace(scenario, faults=(*others, glitching))
 
 
 # -- written scenarios, for which the seed decides only limits, timing and what clients do
-
-HANGING_EVERY: Final = 20
-"""One in this many seeds."""
-
-
-def asks_for_patience(seed: int) -> bool:
-    """Is this one of these seeds?"""
-    return seed % HANGING_EVERY == HANGING_EVERY - 1
 
 
 def hanging(seed: int) -> Scenario:
@@ -206,7 +206,7 @@ def hanging(seed: int) -> Scenario:
 
 GROUP: Final = "corners"
 CORNER_EVERY: Final = 3
-"""One in this many seeds."""
+HANGING_EVERY: Final = 20
 
 
 @cache
@@ -219,16 +219,13 @@ def corners() -> tuple[Scenario, ...]:
     )
 
 
-def scenario_of(seed: int) -> Scenario:
-    """The scenario that the swarm simulates with this seed."""
-    if seed in GLITCH_SEEDS:
-        return draw_with_glitches(seed)
-    if seed in CHANGES_SEEDS:
-        return with_changes(seed, draw(seed))
-    if seed in BRIEF_SEEDS:
-        return brief(seed)
-    if seed in CODE_SEEDS:
-        return with_a_code(seed, draw(seed))
+def corner(seed: int) -> Scenario:
+    """A corner needs several settings and faults to coincide, which independent draws bring about too seldom."""
+    return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
+
+
+def rotation(seed: int) -> Scenario:
+    """Mostly random scenarios, with a share of the written ones, so that any range of seeds has all three kinds."""
     if seed % CORNER_EVERY == 0:
-        return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
-    return hanging(seed) if asks_for_patience(seed) else draw(seed)
+        return corner(seed)
+    return hanging(seed) if (seed + 1) % HANGING_EVERY == 0 else draw(seed)

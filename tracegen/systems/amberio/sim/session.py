@@ -8,8 +8,6 @@ import gc
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
-from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
@@ -18,6 +16,7 @@ from tracegen.runner.report import RunReport
 from tracegen.runner.run import execute
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
+from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import limits_of
 
 NAME: Final = "sim"
@@ -43,33 +42,24 @@ def simulate(
     if tuple(mutants) != mutants_here():
         report: RunReport = call_with(mutants, _simulate_there, scenario, seed, run_paths, tuple(mutants), must_live)
         return report
-    loop = SimLoop(scenario.duration_s + TIMEOUT_S)
-    cluster = SimCluster(scenario.cluster, run_paths, loop, str(seed), archive=scenario.archive)
-
-    async def carry() -> RunReport:
-        clock = RunClock(loop.time, EPOCH_MS)
-        return await execute(
-            scenario,
-            seed,
-            cluster,
-            run_paths,
-            backend=NAME,
-            mutants=mutants,
-            notify=notify,
-            clock=clock,
-            inspected=cluster if must_live else None,
-            operators=cluster.operators,
-            flush_traces=cluster.flush_traces,
+    with limits_of(scenario, seed), simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
+        cluster = SimCluster(scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive)
+        sim.at_exit(cluster.close)
+        return sim.run(
+            execute(
+                scenario,
+                seed,
+                cluster,
+                run_paths,
+                backend=NAME,
+                mutants=mutants,
+                notify=notify,
+                clock=RunClock(sim.loop.time, EPOCH_MS),
+                inspected=cluster if must_live else None,
+                operators=cluster.operators,
+                flush_traces=cluster.flush_traces,
+            )
         )
-
-    with no_collection(), limits_of(scenario, seed):
-        try:
-            return loop.run_until_complete(carry())
-        except Stuck as error:
-            raise HarnessError("\n".join([f"{scenario.name}, seed {seed}: {error}", *loop.errors])) from error
-        finally:
-            cluster.close()
-            loop.let_go()
 
 
 def _simulate_there(

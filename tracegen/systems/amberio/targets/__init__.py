@@ -1,1 +1,1 @@
-"""What `tracegen sim` can simulate of Amberio."""
+"""What the simulator can test. `table.py` lists the targets; each turns a `Case` into a `RunResult`."""

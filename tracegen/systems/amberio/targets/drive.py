@@ -7,7 +7,6 @@ kept here, as in the spec's `reply`: the last one of each replica, lost at a res
 """
 
 import asyncio
-import random
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -25,9 +24,8 @@ from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.trace import NoTrace
-from tracegen.backends.sim.loop import SimLoop
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.mutants.process import call_with, mutants_here
+from tracegen.systems.amberio.sim.simulation import simulation
 
 PATH = "walked"
 BASE = 4
@@ -42,62 +40,37 @@ class Mismatch(Exception):
     """The code and the spec disagree; the message names the step and the difference."""
 
 
-class WalkStep(msgspec.Struct, frozen=True):
-    """A step, and the state after it as the spec prints it: each replica's promised and accepted ballot and head."""
+class WalkStep(msgspec.Struct, frozen=True, array_like=True):
+    """A line that TLC prints: an action with its arguments, and each replica's ballots and head after it."""
 
-    action: str
-    arguments: tuple[object, ...]
+    tag: str
+    level: int
+    step: tuple[object, ...]
     after: tuple[tuple[int, int, Flat], ...]
 
 
-class Driver:
-    """Three replicas that carry out behaviours."""
+def mismatches(behaviours: Sequence[Sequence[WalkStep]]) -> list[str]:
+    """The first difference between code and spec in each behaviour that has one."""
+    group, found = ReplicaSet(("n1", "n2", "n3"), 2), list[str]()
 
-    def __init__(self) -> None:
-        self._loop = SimLoop()
-        self._group = ReplicaSet(("n1", "n2", "n3"), 2)
-        self._disks = {node: SimDisk(f"drive-{node}-{id(self):x}", random.Random(node)) for node in self._group.nodes}
-        self._walks = 0
-
-    def close(self) -> None:
-        for disk in self._disks.values():
-            disk.close()
-        self._loop.close()
-
-    def mismatch(self, steps: Sequence[WalkStep]) -> str | None:
-        """Carry out a whole behaviour. Returns the first step at which the code differs from the spec, or None."""
-        self._walks += 1
-        asyncio.set_event_loop(self._loop)
+    async def follow(number: int, steps: Sequence[WalkStep]) -> None:
+        walk = _Walk(group, disks, Path(f"/walk{number}"))
         try:
-            self._loop.run_until_complete(self._follow(steps))
+            for line in steps:
+                await walk.take(str(line.step[0]), line.step[1:])
+                await walk.compare(line.after)
         except Mismatch as mismatch:
-            return str(mismatch)
-        return None
-
-    async def _follow(self, steps: Sequence[WalkStep]) -> None:
-        walk = _Walk(self._group, self._disks, Path(f"/walk{self._walks}"))
-        try:
-            for number, step in enumerate(steps, 1):
-                try:
-                    await walk.take(step.action, step.arguments)
-                    await walk.compare(step.after)
-                except Mismatch as mismatch:
-                    arguments = ", ".join(map(str, step.arguments))
-                    raise Mismatch(f"step {number}, {step.action}({arguments}): {mismatch}") from None
+            found.append(f"behaviour {number}, step {line.level}, {line.step}: {mismatch}")
         finally:
             await walk.close()
 
-
-def mismatches(behaviours: Sequence[Sequence[WalkStep]], mutants: Sequence[str] = ()) -> list[str | None]:
-    """The first difference between code and spec in each behaviour, or None. The code may contain mutants."""
-    if tuple(mutants) != mutants_here():
-        found: list[str | None] = call_with(mutants, mismatches, behaviours, tuple(mutants))
-        return found
-    driver = Driver()
-    try:
-        return [driver.mismatch(steps) for steps in behaviours]
-    finally:
-        driver.close()
+    with simulation(0) as sim:
+        disks = {node: SimDisk(f"drive-{node}-{id(sim):x}", sim.rng(node)) for node in group.nodes}
+        for disk in disks.values():
+            sim.at_exit(disk.close)
+        for number, steps in enumerate(behaviours, start=1):
+            sim.run(follow(number, steps))
+    return found
 
 
 class _Walk:

@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import itertools
 import random
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from typing import Final
 
@@ -17,13 +18,14 @@ import msgspec
 
 from checker.history.amberio.model import VOLUME_GUARANTEES
 from checker.history.blocks import BlockRequest, find_anomalies
+from checker.verdict import HISTORY, Check, Verdict, run_check
 from impl.config.apis import VolumeSettings
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import Disk
 from impl.services.volumes.log.objects import Layout
 from impl.services.volumes.log.trace import Trace
 from impl.services.volumes.service import VolumeService
-from tracegen.backends.sim.loop import Owner, SimLoop, Stuck, no_collection
+from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import ARCHIVE_NEMESES
 from tracegen.core.history import RunClock
@@ -37,6 +39,8 @@ from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.session import TIMEOUT_S
+from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
 
 MANIFEST: Final = "spec/volume/manifest.toml"
@@ -49,40 +53,25 @@ RECOVERY_S: Final = 60.0
 Work = Callable[[VolumeService], Awaitable[object]]
 
 
-class Outcome(msgspec.Struct, frozen=True):
-    """What a seed has shown, how many requests were answered, how often a node attached, and the faults that bit."""
-
-    seed: int
-    found: list[str]
-    answered: int
-    attachments: int
-    faults: list[str]
-
-
-def simulate_volume(seed: int, run_paths: RunPaths) -> Outcome:
-    """Carry out a run, write its directory, and judge its history. The same seed gives the same run."""
-    scenario = draw(seed)
-    loop = SimLoop(scenario.duration_s + TIMEOUT_S)
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Execute a run, write its directory, and check its history."""
+    scenario = draw(case.seed)
     run_paths.make()
     needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
     shape = dataclasses.replace(scenario.cluster, limits="usual")
-    cluster = SimCluster(shape, run_paths, loop, str(seed), trace=needs_traces)
-    run = _Run(scenario, cluster)
-    with no_collection():
-        try:
-            loop.run_until_complete(run.execute())
-        except (Stuck, HarnessError) as error:
-            run.problems.append(str(error))
-        finally:
-            problems, events = [*run.problems, *loop.errors, *_forks(run.events)], b"".join(run.events)
-            cluster.close()
-            loop.let_go()
+    with simulation(case.seed, scenario.duration_s + TIMEOUT_S) as sim:
+        cluster = SimCluster(shape, run_paths, sim.loop, str(case.seed), trace=needs_traces)
+        sim.at_exit(cluster.close)
+        run = _Run(scenario, cluster)
+        errors = sim.errors_of(run.execute())
+        problems, events = [*run.problems, *errors, *_forks(run.events)], b"".join(run.events)
     history = run.load.history
     run.load.save(run_paths.history)
     (run_paths.root / "volumes.ndjson").write_bytes(events)
-    run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
-    found = [f"{each.key}: {each.explanation}" for each in find_anomalies(history, VOLUME_GUARANTEES)] + problems
-    return Outcome(seed, found, sum(each.return_us is not None for each in history), events.count(b'"Claim"'), run.bit)
+    run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": case.seed, "problems": problems}))
+    verdict = Verdict(checks=[Check(HISTORY, list(find_anomalies(history, VOLUME_GUARANTEES))), run_check(problems)])
+    counts = {"responses": sum(each.return_us is not None for each in history), "attachments": events.count(b'"Claim"')}
+    return RunResult(verdict=verdict, counts=counts, injected=run.injected, effective=run.effective)
 
 
 def _forks(events: Sequence[bytes]) -> Iterator[str]:
@@ -118,7 +107,7 @@ class _Run:
         self.load = Load(BLOCKS, scenario.seed, RunClock(cluster.loop.time).now_us)
         self.events: list[bytes] = []
         self.problems: list[str] = []
-        self.bit: list[str] = []
+        self.injected, self.effective = Counter[str](), Counter[str]()
         self._scenario = scenario
         self._cluster = cluster
         self._rng = rng = random.Random(f"{scenario.seed}/volumes")
@@ -157,7 +146,8 @@ class _Run:
         until_s = self._cluster.loop.time() + fault.spec.for_s
         context = FaultContext(self._cluster, fault.spec, fault.nodes, fault.links, until_s, fault.seed)
         seen, problem = await execute(NEMESES[fault.spec.nemesis](), context)
-        self.bit += [fault.spec.nemesis] if seen.bit else []
+        self.injected[fault.spec.nemesis] += 1
+        self.effective[fault.spec.nemesis] += seen.bit
         self.problems += [f"{fault.name} could not be healed: {problem}"] if problem else []
 
     async def _repeat(self, work: Work, rest_s: float) -> None:

@@ -14,13 +14,13 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.writing import to_toml
 from tracegen.runner.checking import verify
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.generator import extensions
-from tracegen.systems.amberio.generator.extensions import scenario_of
+from tracegen.systems.amberio.targets.case import Case
 
 
 def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
-    drawn = [scenario_of(seed) for seed in (*extensions.CHANGES_SEEDS[:100], *extensions.BRIEF_SEEDS[:20])]
+    drawn = [*map(extensions.membership, range(1_000_000, 1_000_100)), *map(extensions.brief, range(20))]
     for each in drawn:
         assert replace(scenarios.parse(tomllib.loads(to_toml(each)), each.path), path=each.path) == each
         assert all(fault.ends_s < each.duration_s for fault in each.faults)
@@ -47,7 +47,7 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
 @pytest.mark.parametrize("mutants", [(), ("move-quorum-of-the-target",), ("move-copies-without-promises",)])
 def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
-    outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
+    outcome = run_case(Case(1, scenario="members-swapped"), tmp_path, mutants, keep=True)
     checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
     assert (checked.verdict.status, bool(refusals_of(checked.verdict))) == (status, bool(mutants)), checked.text
 
@@ -55,6 +55,6 @@ def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
 @pytest.mark.deep
 def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
     """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
-    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("members-rolling"))
+    outcome = run_case(Case(1, scenario="members-rolling"), tmp_path, keep=True)
     checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
     assert checked.verdict.status == "accepted", checked.text

@@ -7,9 +7,10 @@ import pytest
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import Injection
-from tracegen.search.swarm.hunt import hunt
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.generator.extensions import HANGING_EVERY, hanging
 from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.unnoticed import noticed
 
 pytestmark = pytest.mark.gate
@@ -47,5 +48,5 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = HANGING_EVERY - 1
     assert simulate(hanging(seed), seed, RunPaths(tmp_path / "honest")).problems == []
-    found = hunt("part-waits-for-all", [seed], tmp_path)
-    assert found.by == ("run",) and "which no fault had hit" in found.why
+    found = run_case(Case(seed, "hangs"), tmp_path, ["part-waits-for-all"])
+    assert found.by == ("run",) and "which no fault had hit" in found.headline

@@ -1,16 +1,13 @@
 """Runs one incident. In the end, every path must hold what its script expects, and the cluster must come to rest."""
 
-import tempfile
-import traceback
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 
-from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
-from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import IN_MEMORY, RunPaths
+from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 from tracegen.systems.amberio.targets.incidents import (
     archive,
     clocks,
@@ -31,37 +28,27 @@ INCIDENTS: Final[Mapping[str, Incident]] = {
     for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, mixed)
     for name, incident in subject.INCIDENTS.items()
 }
+SCENARIOS: Final = {name: TargetScenario(each.script.__doc__ or "", each.seeds) for name, each in INCIDENTS.items()}
 SIMULATED_S_MAX: Final = 600.0
 
 
-def simulate(name: str, seed: int) -> list[str]:
-    """One line for each finding. The seed draws timings, the nodes that are asked, and small limits if it is even."""
-    incident, loop = INCIDENTS[name], SimLoop(SIMULATED_S_MAX)
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """The seed draws timings, the nodes that get requests, and small limits if it is even."""
+    incident, seed = INCIDENTS[str(case.scenario)], case.seed
     limits = [] if seed % 2 else small_limits(seed) + short_scans(seed)
-    with (
-        tempfile.TemporaryDirectory(prefix="amberio-incident-", dir=IN_MEMORY) as room,
-        no_collection(),
-        changed_limits(limits),
-    ):
-        run_paths = RunPaths(Path(room))
-        cluster = SimCluster(incident.shape, run_paths, loop, str(seed), archive=incident.archive, trace=False)
-        directory = Directory(run_paths.archive, loop, seed) if incident.archive.kind == "directory" else None
+    run_paths.root.mkdir(parents=True)
+    with changed_limits(limits), simulation(seed, SIMULATED_S_MAX) as sim:
+        cluster = SimCluster(incident.shape, run_paths, sim.loop, str(seed), archive=incident.archive, trace=False)
+        sim.at_exit(cluster.close)
+        directory = Directory(run_paths.archive, sim.loop, seed) if incident.archive.kind == "directory" else None
+        if directory is not None:
+            sim.at_exit(directory.close)
         for node in map(cluster.sim_node, cluster.nodes):
             node.is_guarded, node.directory = True, directory.access if directory else None
-        try:
-            return loop.run_until_complete(_follow(incident, Site(cluster, directory, f"{name}/{seed}")))
-        except (Broken, HarnessError, Stuck) as error:
-            return [str(error), *loop.errors]
-        except Exception:  # scripts call into the server, and parse what it answers
-            return [traceback.format_exc()]
-        finally:
-            if directory is not None:
-                directory.close()
-            cluster.close()
-            loop.let_go()
+        return RunResult.of(sim.errors_of(_follow(incident, Site(cluster, directory, f"{case.scenario}/{seed}"))))
 
 
-async def _follow(incident: Incident, site: Site) -> list[str]:
+async def _follow(incident: Incident, site: Site) -> None:
     if site.directory is not None:
         await site.directory.hold(incident.existing)
     await site.cluster.start(incident.existing)
@@ -75,4 +62,5 @@ async def _follow(incident: Incident, site: Site) -> list[str]:
     await site.read(*site.bodies)
     expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))
     expect("the slots without a quorum", site.metric("slots_without_quorum"), 0)
-    return [*site.cluster.operators.problems, *await site.cluster.stop()]
+    if problems := [*site.cluster.operators.problems, *await site.cluster.stop()]:
+        raise Broken("\n".join(problems))

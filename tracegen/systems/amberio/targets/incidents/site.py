@@ -41,7 +41,7 @@ BROKEN: Final = Response(0, {}, b"")
 Result = TypeVar("Result")
 
 
-class Broken(Exception):
+class Broken(HarnessError):
     """The server has not kept a promise."""
 
 

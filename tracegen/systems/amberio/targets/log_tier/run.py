@@ -17,9 +17,11 @@ from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, Histor
 from impl.logtier.service import LogService
 from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
-from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.sim.simulation import quiet_logs
+from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.targets.case import FINDINGS_MAX, Case, RunResult
+from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
+from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
 from tracegen.systems.amberio.targets.log_tier.world import NODES, World
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"
@@ -32,33 +34,22 @@ CLIENTS: Final = 4
 Work = Callable[[LogService], Awaitable[None]]
 
 
-class Outcome(msgspec.Struct, frozen=True):
-    """What a seed has shown, and how often each kind of answer, fault and background work occurred."""
-
-    seed: int
-    found: list[str]
-    counts: dict[str, int]
-
-
-def simulate(seed: int, run_paths: RunPaths) -> Outcome:
-    """Carry out a run, and write its directory. The same seed gives the same run."""
-    quiet_logs()
-    loop = SimLoop(DURATION_S + 3 * RECOVERY_S)
-    world = World(loop, seed)
-    with no_collection():
-        try:
-            loop.run_until_complete(_Run(world).execute())
-        except Stuck as error:
-            world.truth.problems.append(str(error))
-        problems, events = [*world.truth.problems, *loop.errors], b"".join(world.events)
-        for owner in world.owners:
-            owner.forget()
-        loop.let_go()
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Try the crash points of a short workload. Unless they show something, execute a run, and write its directory."""
+    states, found = try_crashes(case.seed)
+    if found:
+        return RunResult.of(found)
+    with simulation(case.seed, DURATION_S + 3 * RECOVERY_S) as sim:
+        world = World(sim.loop, case.seed)
+        errors = sim.errors_of(_Run(world).execute())
+        problems, events = [*world.truth.problems, *errors][:FINDINGS_MAX], b"".join(world.events)
     run_paths.make()
     (run_paths.root / "log.ndjson").write_bytes(events)
-    described = {"manifest": MANIFEST, "seed": seed, "traces_only": True, "problems": problems[:20]}
+    described = {"manifest": MANIFEST, "seed": case.seed, "traces_only": True, "problems": problems}
     run_paths.run.write_bytes(msgspec.json.encode(described))
-    return Outcome(seed, problems[:20], dict(world.counts))
+    if not problems:
+        (run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(case.seed))
+    return RunResult.of(problems, {**world.counts, "crash states": states})
 
 
 class _Body:

@@ -37,7 +37,6 @@ class World:
         self.events: list[bytes] = []
         self.counts: Counter[str] = Counter()
         self.nodes: dict[str, tuple[Owner, LogService]] = {}
-        self.owners: list[Owner] = []
         self.bucket = SimBucket(loop, rng, NODES)
         self.bucket.on_change = self._check_archive
         self._clock = SimClock(loop)
@@ -83,8 +82,6 @@ class World:
             self.loop.new_owner(name),
             LogService(name, self.settings, around, 10**6, Clocks(around.clock, ()).quorum_time),
         )
-
-        self.owners.append(owner)
 
         async def begin() -> None:
             for task in service.tasks:

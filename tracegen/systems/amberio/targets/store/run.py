@@ -3,15 +3,14 @@
 import asyncio
 import contextvars
 import random
-import traceback
 from contextlib import suppress
 from typing import Final
 
-import msgspec
-
-from tracegen.backends.sim.loop import OWNER, Owner, SimLoop, no_collection
-from tracegen.systems.amberio.sim.simulation import quiet_logs
+from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
 from tracegen.systems.amberio.targets.store.machine import Killed, Machine
 from tracegen.systems.amberio.targets.store.model import Model
@@ -25,34 +24,18 @@ END_S: Final = 600.0
 STEPS_MAX: Final = 500_000
 
 
-class Outcome(msgspec.Struct, frozen=True):
-    """What was found in a run, and how often calls, errors and faults occurred."""
-
-    seed: int
-    found: list[str]
-    counts: dict[str, int]
-
-
-def simulate(seed: int) -> Outcome:
-    """The same seed gives the same run."""
-    quiet_logs()
-    rng, loop = random.Random(f"{seed}/store"), SimLoop(END_S, STEPS_MAX)
-    loop.latency = lambda _: WORK_S * rng.random() ** 2
-    loop.lateness = lambda _: rng.choice((0, 0, WORK_S * rng.random()))
-    is_small = rng.random() < 0.5
-    run = _Run(loop, rng, is_small)
-    with no_collection(), changed_limits(short_scans(seed) + small_limits(seed, "impl.storage.") if is_small else []):
-        try:
-            loop.run_until_complete(run.execute())
-        except Exception as error:
-            run.model.found.append(f"{error!r}, in {_place_of(error)}")
-        found = [*run.model.found, *loop.errors]
-        run.let_go()
-    return Outcome(seed, found[:5], dict(run.model.counts))
-
-
-def _place_of(error: Exception) -> str:
-    return ", ".join(f"{frame.name}:{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__)[-6:])
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Execute a run. It leaves no directory."""
+    with simulation(seed := case.seed, END_S, STEPS_MAX) as sim:
+        rng = sim.rng("store")
+        sim.loop.latency = lambda _: WORK_S * rng.random() ** 2
+        sim.loop.lateness = lambda _: rng.choice((0, 0, WORK_S * rng.random()))
+        is_small = rng.random() < 0.5
+        run = _Run(sim.loop, rng, is_small)
+        sim.at_exit(run.let_go)
+        with changed_limits(short_scans(seed) + small_limits(seed, "impl.storage.") if is_small else []):
+            errors = sim.errors_of(run.execute())
+        return RunResult.of([*run.model.found, *errors], run.model.counts)
 
 
 class _Run:
@@ -62,13 +45,12 @@ class _Run:
         self._rng = rng
         self._machine = Machine(rng, self.model, may_shed=is_small)
         self._bodies = Bodies(rng)
-        self._owners: list[Owner] = []
         self._session: Session | None = None
         self._earlier: dict[str, bytes] = {}
 
     async def execute(self) -> None:
         for left in reversed(range(INCARNATIONS)):
-            self._owners.append(owner := self._loop.new_owner("the store"))
+            owner = self._loop.new_owner("the store")
             context = contextvars.copy_context()
             context.run(OWNER.set, owner)
             await self._loop.create_task(self._live(is_last=not left), context=context)
@@ -78,9 +60,7 @@ class _Run:
             self._meddle()
 
     def let_go(self) -> None:
-        for owner in self._owners:
-            owner.forget()
-        self._loop.let_go()
+        self._loop.let_go()  # first, as tasks may use the disks while they end
         for disk in self._machine.disks.values():
             disk.let_go()
         if self._session is not None:

@@ -1,6 +1,7 @@
 """A node's archive backlog empties without healing, and without any request of a client."""
 
 from functools import partial
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -10,13 +11,17 @@ from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from tracegen.backends.archive.shape import ArchiveShape
 from tracegen.core.scenario import ClusterShape
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sim.inside import Inside
+from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
 from tracegen.systems.amberio.targets.incidents.site import Incident, Site, until
 
 
 @pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])
-def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(rank: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
+    rank: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def script(site: Site) -> None:
         await site.put("a", size_bytes=1)
         await site.until_shipped()
@@ -33,4 +38,4 @@ def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(rank: int, monk
 
     incident = Incident(script, ClusterShape(3, 3, 2, heal_every_s=0.0), ArchiveShape("s3", "write_back"))
     monkeypatch.setattr(run, "INCIDENTS", {"unchosen": incident})
-    assert run.simulate("unchosen", 1) == []
+    assert run_case(Case(1, "incidents", "unchosen"), tmp_path).found == ()

@@ -1,6 +1,6 @@
 """Simulations of every kind find nothing wrong with the unmutated server, and reach everything in the spec.
 
-The gate draws some seeds of each kind. `make honest` searches 10,000.
+The gate draws some seeds of each kind. `make sim-long` searches 10,000.
 """
 
 import asyncio
@@ -8,76 +8,63 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from typer.testing import CliRunner
 
-from tracegen.cli.main import app
 from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.runner.checking import verify
-from tracegen.search.guide.coverage import describe, never_reached
-from tracegen.search.swarm.pool import try_seeds
-from tracegen.search.swarm.trial import try_seed
-from tracegen.systems.amberio.generator import extensions
+from tracegen.search.coverage import describe, never_reached
+from tracegen.search.seeds import SeedSearch, run_case
+from tracegen.systems.amberio.targets.case import Case
+from tracegen.systems.amberio.targets.table import cases_of
 
 SEEDS: Final = range(1, 201)
-JUDGED_EVERY: Final = 50
+TLC_EVERY: Final = 50
 """TLC judges one in this many runs, too."""
-KINDS: Final = {
-    "faults": (range(201, 401), 12),
-    "membership": (extensions.CHANGES_SEEDS[:40], 2),
-    "brief-membership": (extensions.BRIEF_SEEDS[:40], 3),
-    "erasure-codes": (extensions.CODE_SEEDS[:40], 3),
-    "glitches": (extensions.GLITCH_SEEDS[201:401], 4),
+SAMPLES: Final = {
+    "cluster": (range(201, 401), 12),
+    "membership": (range(1_000_000, 1_000_040), 2),
+    "brief-membership": (range(3_000_000, 3_000_040), 3),
+    "erasure": (range(2_000_000, 2_000_040), 3),
+    "glitches": (range(4_000_201, 4_000_401), 4),
+    **dict.fromkeys(("store", "volumes", "log-tier"), (range(1, 21), 2)),
 }
-"""The seeds of each kind of simulated cluster, and how many of them the gate draws."""
+"""The seeds of each target, and how many of them the gate draws."""
 ALWAYS_ADEQUATE: Final = {name for name in scenarios.names() if name.startswith(("glitches-", "stripes-"))}
-OF_MUTANTS: Final = {catalogue.find(name).scenario for name in catalogue.names()} - {""}
+OF_MUTANTS: Final = {catalogue.find(name).targets["cluster"] for name in catalogue.names("cluster")} - {""}
 
 
 @pytest.mark.parametrize(
-    "seed",
+    ("target", "seed"),
     [
-        pytest.param(seed, id=f"{kind}-{seed}", marks=pytest.mark.sampled(count, kind))
-        for kind, (seeds, count) in KINDS.items()
+        pytest.param(target, seed, marks=pytest.mark.sampled(count, target))
+        for target, (seeds, count) in SAMPLES.items()
         for seed in seeds
     ],
 )
-def test_a_drawn_cluster_has_no_finding(seed: int, tmp_path: Path) -> None:
-    assert try_seed(seed, (), tmp_path).found == (), f"to repeat it: tracegen sim --seeds {seed}"
-
-
-@pytest.mark.parametrize(
-    ("command", "seed"),
-    [
-        pytest.param(command, seed, marks=pytest.mark.sampled(2, command))
-        for command in ("store", "volumes", "log-tier")
-        for seed in range(1, 21)
-    ],
-)
-def test_a_simulated_subsystem_has_no_finding(command: str, seed: int, tmp_path: Path) -> None:
-    runs = [] if command == "store" else [f"--runs={tmp_path}"]
-    ended = CliRunner().invoke(app, [command, f"--seeds={seed}", *runs])
-    assert ended.exit_code == 0, ended.output
+def test_a_seed_has_no_finding(target: str, seed: int, tmp_path: Path) -> None:
+    assert run_case(Case(seed, target), tmp_path).found == (), (
+        f"to repeat it: tracegen sim --target {target} --seeds {seed}"
+    )
 
 
 @pytest.mark.sampled(10)
 @pytest.mark.parametrize("name", sorted({*OF_MUTANTS, *ALWAYS_ADEQUATE, "members-at-random", "members-dead-for-good"}))
 def test_a_scenario_has_no_finding(name: str, tmp_path: Path) -> None:
     scenario = scenarios.find(name)
-    outcomes = {seed: try_seed(seed, (), tmp_path, scenario=scenario) for seed in {1, scenario.seed}}
+    outcomes = {seed: run_case(Case(seed, scenario=scenario), tmp_path) for seed in {1, scenario.seed}}
     assert {seed: outcome.found for seed, outcome in outcomes.items() if outcome.found} == {}
     assert outcomes[1].is_adequate or name not in ALWAYS_ADEQUATE
 
 
 @pytest.mark.deep
-def test_no_seed_accuses_the_honest_server_and_all_of_the_spec_is_reached(tmp_path: Path) -> None:
-    outcomes = list(try_seeds(SEEDS, (), tmp_path, jobs=1, want_every=JUDGED_EVERY))
+def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> None:
+    outcomes = list(SeedSearch(tmp_path, keep_every=TLC_EVERY).results(cases_of("cluster", (), SEEDS)))
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}
     assert [outcome.seed for outcome in outcomes] == list(SEEDS)
     assert [describe(branch) for branch in never_reached({each for one in outcomes for each in one.reached})] == []
     kept = [Path(outcome.kept) for outcome in outcomes if outcome.kept]
     # a run in which a fault had no effect is no evidence: the next one takes its place, if its share has another
-    assert len(kept) >= len(SEEDS) // JUDGED_EVERY // 2
+    assert len(kept) >= len(SEEDS) // TLC_EVERY // 2
     for root in kept:
         assert asyncio.run(verify(RunPaths(root))).verdict.status == "accepted", root

@@ -2,28 +2,23 @@
 
 import pytest
 
-from checker.tla.tlc import locate
-from tracegen.systems.amberio.targets.behaviours import PrintedStep, read, walk
+from tracegen.mutants.process import call_with
+from tracegen.systems.amberio.targets.behaviours import read, walk
 from tracegen.systems.amberio.targets.drive import WalkStep, mismatches
 
 pytestmark = pytest.mark.gate
 
 
 @pytest.fixture(scope="module")
-def behaviours(is_small: bool) -> list[list[PrintedStep]]:
-    return list(walk(locate(), 30 if is_small else 300, 1))
+def behaviours(is_small: bool) -> list[list[WalkStep]]:
+    return list(walk(30 if is_small else 300, 1))
 
 
-def follow_all(behaviours: list[list[PrintedStep]], *mutants: str) -> list[str]:
-    walks = [[WalkStep(str(line.step[0]), line.step[1:], line.after) for line in one] for one in behaviours]
-    return [mismatch for mismatch in mismatches(walks, mutants) if mismatch is not None]
+def test_the_code_follows_every_behaviour_of_the_spec(behaviours: list[list[WalkStep]]) -> None:
+    assert mismatches(behaviours) == []
 
 
-def test_the_code_follows_every_behaviour_of_the_spec(behaviours: list[list[PrintedStep]]) -> None:
-    assert follow_all(behaviours) == []
-
-
-def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[PrintedStep]]) -> None:
+def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[WalkStep]]) -> None:
     taken = {str(printed.step[0]) for behaviour in behaviours for printed in behaviour}
     assert taken == {
         *("Init", "Prepare", "Promise", "RefusePrepare", "Claim", "Propose", "Accept", "Adopt", "RefuseAccept"),
@@ -45,8 +40,8 @@ def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[
         "null-version-kept",
     ],
 )
-def test_broken_code_parts_from_the_spec(behaviours: list[list[PrintedStep]], mutant: str) -> None:
-    assert follow_all(behaviours, mutant) != []
+def test_broken_code_parts_from_the_spec(behaviours: list[list[WalkStep]], mutant: str) -> None:
+    assert call_with([mutant], mismatches, behaviours) != []
 
 
 def test_a_state_that_tlc_prints_twice_is_one_step() -> None:

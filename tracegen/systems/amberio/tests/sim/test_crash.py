@@ -1,23 +1,21 @@
-"""Crashes of the real storage code: which states are tried, that it copes with them, and that mutants are found."""
+"""Crashes of the real storage code: which states are tried, and that it copes with them."""
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from functools import cache
+from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from typer.testing import CliRunner
 
-from impl.storage.engines import ENGINES
-from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
-from tracegen.mutants import catalogue
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sim.crash_states import crashes
 from tracegen.systems.amberio.sim.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
-from tracegen.systems.amberio.sim.simulation import quiet_logs
-from tracegen.systems.amberio.targets.crash.rot import run as rot
-from tracegen.systems.amberio.targets.crash.run import LOG_TIER, Outcome, recorded_disk, try_seed
+from tracegen.systems.amberio.targets.case import Case
+from tracegen.systems.amberio.targets.crash.run import SCENARIOS, recorded_disk
 
 OLD, NEW = b"old" * 400, b"new" * 400
 FILE, TEMPORARY = 1, 2
@@ -70,62 +68,37 @@ def test_once_all_is_synced_a_crash_leaves_one_state(asked: list[Operation]) -> 
     assert last == [tuple(files.items())]
 
 
-def tried(seed: int, is_migration: bool, mutant: str | None = None, engine: str = "sqlite") -> Outcome:
-    quiet_logs()
+@cache
+def need_fuse() -> None:
+    async def mount() -> None:
+        async with recorded_disk():
+            pass
+
     try:
-        return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough=True, engine=engine))
+        asyncio.run(mount())
     except HarnessError as error:
         pytest.skip(str(error))
 
 
-@pytest.mark.gate
-@pytest.mark.parametrize("is_migration", [False, True])
-def test_the_store_starts_with_all_that_it_answered_after_any_crash(is_migration: bool) -> None:
-    tested = tried(1, is_migration)
-    assert tested.faults == []
-    assert tested.states > 100
+IN_THE_GATE = ("sqlite", "migration", "log-tier")
 
 
-@pytest.mark.deep
-@pytest.mark.parametrize("engine", [name for name, kind in ENGINES.items() if kind.is_durable and name != "sqlite"])
-def test_each_other_durable_engine_does_so_too(engine: str) -> None:
-    tested = tried(1, False, engine=engine)
-    assert tested.faults == []
-    assert tested.states > 100
-
-
-@pytest.mark.gate
-def test_the_real_files_of_the_log_tier_keep_what_was_committed() -> None:
-    tested = tried(1, False, engine=LOG_TIER)
-    assert tested.faults == []
-    assert tested.states > 100
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.gate if name in IN_THE_GATE else pytest.mark.deep) for name in SCENARIOS],
+)
+def test_all_that_was_acknowledged_is_there_after_any_crash(name: str, tmp_path: Path) -> None:
+    need_fuse()
+    result = run_case(Case(1, "crash", name), tmp_path)
+    assert result.found == ()
+    assert result.counts["states"] > 100
 
 
 @pytest.mark.gate
-def test_a_rotten_page_of_any_kind_costs_no_more_than_the_manual_says() -> None:
-    tested = rot.try_seed(1)
-    assert tested.faults == []
-    assert tested.damages > 20 and tested.size_bytes > 2 << 20
-
-
-OF_SYNCS = ("skip-fsync", "rename-before-fsync", "directory-not-synced", "backup-not-synced")
-ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_by == ("crash",)]
-
-
-@pytest.mark.sampled(2)
-@pytest.mark.parametrize("mutant", sorted({*OF_SYNCS, *ONLY_HERE}))
-def test_a_storage_that_syncs_or_mends_wrongly_is_found_out(mutant: str) -> None:
-    if mutant.startswith(("mend-", "damaged-archive-")):
-        assert rot.try_seed(1, mutant, is_first_enough=True).faults
-        return
-    is_migration = mutant == "backup-not-synced"
-    engine = next((name for name in (*ENGINES, LOG_TIER) if mutant.startswith(f"{name}-")), "sqlite")
-    assert any(tried(seed, is_migration, mutant, engine).faults for seed in range(1, 21))
-
-
-def test_an_unknown_mutant_is_refused_with_those_that_there_are() -> None:
-    result = CliRunner().invoke(app, ["crash", "--mutant", "no-such"])
-    assert result.exit_code == 2 and "rename-before-fsync" in result.output
+def test_a_corrupt_page_of_any_kind_costs_no_more_than_the_manual_says(tmp_path: Path) -> None:
+    result = run_case(Case(1, "bit-rot"), tmp_path)
+    assert result.found == ()
+    assert result.counts["damaged pages"] > 20 and result.counts["database bytes"] > 2 << 20
 
 
 @pytest.mark.deep

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core import scenario as scenarios
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 
 pytestmark = pytest.mark.deep
 
@@ -16,7 +16,7 @@ FAILED_DISK = "failed-disk-and-lost-disk"
 
 @pytest.mark.parametrize("name", [BAD_SECTORS, FAILED_DISK])
 def test_the_honest_server_outlives_it(name: str, tmp_path: Path) -> None:
-    outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
+    outcome = run_case(Case(1, scenario=name), tmp_path)
     assert outcome.found == () and outcome.is_adequate
 
 
@@ -30,7 +30,7 @@ def test_the_honest_server_outlives_it(name: str, tmp_path: Path) -> None:
 )
 def test_a_node_that_gives_up_such_parts_is_found(mutant: str, name: str, tmp_path: Path) -> None:
     for seed in SEEDS:
-        outcome = try_seed(seed, (mutant,), tmp_path, scenario=scenarios.find(name))
+        outcome = run_case(Case(seed, scenario=name), tmp_path, (mutant,))
         assert not outcome.is_crash, outcome.found
         if outcome.found:
             return

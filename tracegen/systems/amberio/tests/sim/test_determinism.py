@@ -10,15 +10,13 @@ from typing import Final
 import pytest
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.generator.base import draw
-from tracegen.systems.amberio.generator.extensions import GLITCH_SEEDS as GLITCHES
-from tracegen.systems.amberio.generator.extensions import draw_with_glitches
 from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.targets.table import TARGETS
 
 pytestmark = pytest.mark.gate
 
-QUICK: Final = ((1, 2),)
-DEEP: Final = ((3, 20), (21, 35), (GLITCHES[1], GLITCHES[6]))
+QUICK: Final = (("faults", 1, 2),)
+DEEP: Final = (("faults", 3, 20), ("faults", 21, 35), ("glitches", 4_000_001, 4_000_006))
 
 
 def digest(root: Path) -> str:
@@ -30,30 +28,33 @@ def digest(root: Path) -> str:
     return text.hexdigest()
 
 
-def digests(first: int, last: int, room: Path) -> list[str]:
+def digests(target: str, first: int, last: int, room: Path) -> list[str]:
     """The digests of some seeds."""
-    found = []
+    found, generator = [], TARGETS[target].generator
+    assert generator is not None
     for seed in range(first, last + 1):
         root = room / str(seed)
-        simulate((draw_with_glitches if seed in GLITCHES else draw)(seed), seed, RunPaths(root))
+        simulate(generator(seed), seed, RunPaths(root))
         found.append(digest(root))
     return found
 
 
-def digests_of_another(first: int, last: int, room: Path, hash_seed: str) -> list[str]:
+def digests_of_another(target: str, first: int, last: int, room: Path, hash_seed: str) -> list[str]:
     """The same digests, from a separate interpreter."""
     code = f"from tracegen.systems.amberio.tests.sim import {Path(__file__).stem} as t; from pathlib import Path; "
-    code += f"print(*t.digests({first}, {last}, Path({str(room)!r})))"
+    code += f"print(*t.digests({target!r}, {first}, {last}, Path({str(room)!r})))"
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
     return subprocess.run(
         [sys.executable, "-c", code], env=environment, check=True, capture_output=True, text=True
     ).stdout.split()
 
 
-@pytest.mark.parametrize(("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.deep) for seeds in DEEP)])
-def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path, is_small: bool) -> None:
+@pytest.mark.parametrize(
+    ("target", "first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.deep) for seeds in DEEP)]
+)
+def test_a_seed_makes_the_same_run_again(target: str, first: int, last: int, tmp_path: Path, is_small: bool) -> None:
     last = first if is_small else last
-    once = digests(first, last, tmp_path / "once")
+    once = digests(target, first, last, tmp_path / "once")
     assert len(set(once)) == len(once)
-    assert digests(first, last, tmp_path / "again") == once
-    assert digests_of_another(first, last, tmp_path / "other", "4711") == once
+    assert digests(target, first, last, tmp_path / "again") == once
+    assert digests_of_another(target, first, last, tmp_path / "other", "4711") == once

@@ -7,7 +7,8 @@ import pytest
 
 from tracegen.core.scenario import Scenario, find
 from tracegen.mutants import catalogue
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 
 pytestmark = pytest.mark.deep
 SCENARIO = find("s3-encrypted")
@@ -16,10 +17,10 @@ SHORT = replace(SCENARIO, duration_s=1.5, faults=())
 
 @pytest.mark.parametrize("scenario", [SCENARIO, SHORT], ids=["faults", "short"])
 def test_the_honest_server_passes(scenario: Scenario, tmp_path: Path) -> None:
-    assert not try_seed(1, (), tmp_path, scenario=scenario).found
+    assert not run_case(Case(1, scenario=scenario), tmp_path).found
 
 
-@pytest.mark.parametrize("mutant", [name for name in catalogue.names() if name.startswith("sse-")])
+@pytest.mark.parametrize("mutant", [name for name in catalogue.names("cluster") if name.startswith("sse-")])
 def test_a_mutant_is_caught(mutant: str, tmp_path: Path) -> None:
-    outcome = try_seed(1, (mutant,), tmp_path, scenario=SHORT)
+    outcome = run_case(Case(1, scenario=SHORT), tmp_path, (mutant,))
     assert set(outcome.by) & set(catalogue.find(mutant).caught_by) and not outcome.is_crash

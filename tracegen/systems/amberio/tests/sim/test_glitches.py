@@ -16,8 +16,9 @@ from tracegen.backends.sim.glitch import GLITCH, Glitch
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core import scenario as scenarios
 from tracegen.core.fault_spec import FaultSpec
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sim.glitching import WaitPoints
+from tracegen.systems.amberio.targets.case import Case
 
 
 @pytest.fixture
@@ -74,4 +75,4 @@ def test_late_work_is_overtaken_only_on_another_thread(loop: SimLoop, threads: i
 def test_a_node_that_learns_of_a_disk_error_after_the_repair_is_not_accused(tmp_path: Path) -> None:
     scenario = scenarios.find("glitches-in-writes")
     errors = FaultSpec(nemesis="disk_error", target="n1", at_s=1.0, for_s=0.1, times=28, every_s=1.0)
-    assert try_seed(1, (), tmp_path, scenario=replace(scenario, faults=(*scenario.faults, errors))).found == ()
+    assert run_case(Case(1, scenario=replace(scenario, faults=(*scenario.faults, errors))), tmp_path).found == ()

@@ -1,27 +1,21 @@
-"""The simulated log tier: the honest server passes, by its own judge and by TLC, and each mutant is caught."""
+"""The simulated log tier: the honest server passes, by its own checks and by TLC, which refuses mutants."""
 
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
 from checker.tests.support import refusals_of
 from checker.verify import Options, verify
-from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
-from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
-from tracegen.search.swarm.log_tier_command import MUTANTS
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
 from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
 from tracegen.systems.amberio.targets.log_tier.run import simulate
+from tracegen.systems.amberio.targets.table import cases_of
 
 RECOVERY = Path(__file__).parents[5] / "spec/logtiering/recovery.toml"
-
-
-@pytest.mark.parametrize("name", MUTANTS)
-def test_a_mutant_fits_the_source(name: str) -> None:
-    assert catalogue.changes_of([MUTANTS[name]])
 
 
 @pytest.mark.deep
@@ -33,31 +27,23 @@ def test_engine_and_log_recover_from_a_crash_after_any_write() -> None:
 @pytest.mark.deep
 def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     one, other = (RunPaths(tmp_path / name) for name in ("one", "other"))
-    outcome = simulate(5, one)
-    assert outcome == simulate(5, other)
+    outcome = simulate(Case(5), one)
+    assert outcome == simulate(Case(5), other)
     assert (one.root / "log.ndjson").read_bytes() == (other.root / "log.ndjson").read_bytes()
     verdict = verify(one.root, Options(jvms=1))
-    assert (outcome.found, verdict.status, verdict.replay.never_taken) == ([], "accepted", []), verdict
+    assert (outcome.found, verdict.status, verdict.replay.never_taken) == ((), "accepted", []), verdict
 
 
 @pytest.mark.deep
 def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Path) -> None:
-    arguments = ["log-tier", "--mutant=no-term", f"--runs={tmp_path}"]
-    assert CliRunner().invoke(app, arguments).exit_code == 0
-    (kept,) = tmp_path.iterdir()
+    results = (run_case(case, tmp_path, ["no-term"]) for case in cases_of("log-tier"))
+    kept = Path(next(result.kept for result in results if result.found))
     assert ".term <= t" in refusals_of(verify(kept, Options(jvms=1)))[0].explanation
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
 def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
-    (tmp_path / "recovery.ndjson").write_bytes(call_with([MUTANTS[name] for name in mutants], trace_recoveries, 2))
+    (tmp_path / "recovery.ndjson").write_bytes(call_with(mutants, trace_recoveries, 2))
     verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
     assert verdict.status == status and (mutants or not verdict.replay.never_taken), verdict
-
-
-@pytest.mark.sampled(1)
-@pytest.mark.parametrize("name", MUTANTS)
-def test_a_mutant_is_caught(name: str, tmp_path: Path) -> None:
-    ended = CliRunner().invoke(app, ["log-tier", "--seeds=1..200", f"--mutant={name}", f"--runs={tmp_path}"])
-    assert ended.exit_code == 0, ended.output

@@ -6,9 +6,10 @@ import pytest
 
 from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
-from tracegen.search.swarm.trial import Outcome, try_seed
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sim import session
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.targets.case import Case, RunResult
 
 pytestmark = pytest.mark.deep
 
@@ -16,8 +17,8 @@ SCENARIO = scenarios.find("parts-collected")
 SEEDS = range(1, 6)
 
 
-def tried(seed: int, keep: Path, *mutants: str) -> Outcome:
-    return try_seed(seed, mutants, keep, scenario=SCENARIO)
+def tried(seed: int, keep: Path, *mutants: str) -> RunResult:
+    return run_case(Case(seed, scenario=SCENARIO), keep, mutants)
 
 
 def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""Seeds that once showed a bug of the server (spec/FOUND.md), or a false accusation by the harness.
+"""Seeds that once showed a bug of the server (spec/FOUND.md), or a false positive of the harness.
 
 A change of timing may lead a seed elsewhere, so these are a net, and no substitute for a test of each bug.
 """
@@ -10,23 +10,27 @@ import pytest
 
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 
-SEEDS = (
-    *(152, 287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608),
-    *(7088, 7480, 7658, 8380, 9460),
-)
-WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053, 3_000_084, 3_001_279, 3_001_336)
-WITH_GLITCHES = (4_000_258, 4_000_305)
+SEEDS = {
+    "cluster": (
+        *(152, 287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608),
+        *(7088, 7480, 7658, 8380, 9460),
+    ),
+    "membership": (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053),
+    "brief-membership": (3_000_084, 3_001_279, 3_001_336),
+    "glitches": (4_000_258, 4_000_305),
+}
 
 
 @pytest.mark.sampled(1)
-@pytest.mark.parametrize("seed", SEEDS + WITH_CHANGES + WITH_GLITCHES)
-def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
-    assert try_seed(seed, (), tmp_path).found == ()
+@pytest.mark.parametrize(("target", "seed"), [(target, seed) for target, seeds in SEEDS.items() for seed in seeds])
+def test_a_seed_that_once_failed_passes(target: str, seed: int, tmp_path: Path) -> None:
+    assert run_case(Case(seed, target), tmp_path).found == ()
 
 
 @pytest.mark.deep
 def test_tlc_accepts_a_lost_disk_beside_a_path_whose_replicas_no_event_names(tmp_path: Path) -> None:
-    kept = try_seed(7088, (), tmp_path, is_wanted=True).kept
+    kept = run_case(Case(7088), tmp_path, keep=True).kept
     assert asyncio.run(verify(RunPaths(Path(kept)))).verdict.status == "accepted"

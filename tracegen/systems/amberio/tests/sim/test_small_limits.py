@@ -11,7 +11,7 @@ from tracegen.backends.choice import check_backend
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import find
-from tracegen.systems.amberio.generator.extensions import CORNER_EVERY, corners, scenario_of
+from tracegen.systems.amberio.generator.extensions import CORNER_EVERY, corners, rotation
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.sim.small_limits import SMALL, draw_small, limits_of
 
@@ -48,5 +48,5 @@ def test_real_nodes_refuse_a_scenario_with_small_limits() -> None:
 
 
 def test_the_swarm_visits_every_corner_in_rotation() -> None:
-    visited = {scenario_of(seed).name for seed in range(CORNER_EVERY * len(corners()))}
+    visited = {rotation(seed).name for seed in range(CORNER_EVERY * len(corners()))}
     assert visited > {corner.name for corner in corners()} != set()

@@ -8,14 +8,17 @@ import pytest
 from checker.verify import Options, verify
 from tracegen.core import scenario as scenarios
 from tracegen.mutants import catalogue
-from tracegen.search.swarm.trial import try_seed
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
 SEEDS: Final = range(1, 9)
 
 
 def test_every_mutant_of_stripes_has_its_scenario() -> None:
-    assert {catalogue.find(name).scenario for name in catalogue.names() if name.startswith("stripe-")} <= set(SCENARIOS)
+    assert {
+        catalogue.find(name).targets["cluster"] for name in catalogue.names("cluster") if name.startswith("stripe-")
+    } <= set(SCENARIOS)
 
 
 @pytest.mark.deep
@@ -28,8 +31,8 @@ def test_every_mutant_of_stripes_has_its_scenario() -> None:
     ],
 )
 def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(catalogue.find(f"stripe-{mutant}").scenario)
-    outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
+    scenario = scenarios.find(catalogue.find(f"stripe-{mutant}").targets["cluster"])
+    outcomes = (run_case(Case(seed, scenario=scenario), tmp_path, (f"stripe-{mutant}",)) for seed in SEEDS)
     verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
     assert verdict.status == "refused"
     assert any(guard in each.text + each.of for each in verdict.refused_events[0].conjuncts if each.holds is False)
@@ -37,7 +40,7 @@ def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_p
 
 @pytest.mark.deep
 def test_tlc_accepts_an_honest_run_that_takes_every_action(tmp_path: Path) -> None:
-    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("stripes-moved"))
+    outcome = run_case(Case(1, scenario="stripes-moved"), tmp_path, keep=True)
     verdict = verify(Path(outcome.kept), Options())
     assert (verdict.status, verdict.replay.spec) == ("accepted", "membership and striping")
     assert [action for action in verdict.replay.never_taken if "Shard" in action or "Stripe" in action] == []

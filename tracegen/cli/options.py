@@ -1,0 +1,57 @@
+"""The options that several commands share. Each has the same name and meaning everywhere."""
+
+import os
+import re
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from tracegen.core.errors import HarnessError
+
+RUNS: Final = Path("runs")
+CORES: Final = os.cpu_count() or 1
+SEEDS_MAX: Final = 100_000
+
+Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Instead of the scenario's own.")]
+Seeds = Annotated[str | None, typer.Option("--seeds", help="Instead of the usual ones: 7, 1..2000, or @FILE.")]
+Backend = Annotated[
+    str, typer.Option("--backend", help="Where nodes run: process (on this machine), docker, or sim (virtual time).")
+]
+Keep = Annotated[bool, typer.Option("--keep", help="Keep the nodes' disks in the run directory.")]
+Runs = Annotated[Path, typer.Option("--runs", help="Where run directories are made.")]
+Jobs = Annotated[int | None, typer.Option("--jobs", min=1, max=256, help="Processes.", show_default="one a core")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print JSON and nothing else.")]
+Mutants = Annotated[
+    list[str] | None,
+    typer.Option("--mutant", help="Give the server this bug: a mutant's name, its TOML file, or a diff (repeatable)."),
+]
+Trusted = Annotated[
+    list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
+]
+
+
+def parse_seeds(text: str | None) -> tuple[int, ...]:
+    """The seeds of `7`, `1..50` or `@FILE`; none for None. Raises HarnessError if the text is invalid."""
+    if text is None:
+        return ()
+    if text.startswith("@"):
+        return read_seeds(Path(text[1:]))
+    found = re.fullmatch(r"(\d{1,9})(?:\.\.(\d{1,9}))?", text)
+    if found is None:
+        raise HarnessError(f"--seeds is {text!r}; use a number such as 7, or a range such as 1..50")
+    first, last = int(found[1]), int(found[2] or found[1])
+    if not first <= last < first + SEEDS_MAX:
+        raise HarnessError(f"--seeds is {text!r}; use a range that goes up, with {SEEDS_MAX:,} seeds at most")
+    return tuple(range(first, last + 1))
+
+
+def read_seeds(file: Path) -> tuple[int, ...]:
+    """The seeds in a file, one on each line, in that order. Raises HarnessError."""
+    try:
+        words = file.read_bytes().split()
+    except OSError as error:
+        raise HarnessError(f"{file} cannot be read: {error.strerror}; `tracegen sim --rank FILE` writes one") from None
+    if not 0 < len(words) <= SEEDS_MAX or not all(re.fullmatch(rb"\d{1,9}", word) for word in words):
+        raise HarnessError(f"{file} is not a list of seeds; write 1 to {SEEDS_MAX:,} numbers, one on each line")
+    return tuple(dict.fromkeys(map(int, words)))

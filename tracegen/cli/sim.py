@@ -1,0 +1,159 @@
+"""`tracegen sim`: runs many seeds of a target, checks every run, and has TLC check a sample."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+from msgspec.structs import replace
+from rich.console import Console
+
+from checker.progress import Progress
+from checker.report import as_junit
+from checker.terminal import Terminal, echo, echo_json
+from checker.verdict import HISTORY, TRACE
+from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
+from tracegen.cli.shrink import summary_of
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+from tracegen.mutants import catalogue
+from tracegen.search.coverage import features, ranked
+from tracegen.search.guidance import guided_results
+from tracegen.search.seeds import SeedSearch
+from tracegen.search.shrink.shrinking import shrunk_to_file
+from tracegen.search.tally import SearchTally, failure_lines
+from tracegen.systems.amberio.targets.case import RunResult
+from tracegen.systems.amberio.targets.table import TARGETS, cases_of, find_target
+
+KEPT_MAX: Final = 50
+"""The most failing runs that are printed, kept and checked by TLC; further ones are only counted."""
+SHRUNK_MAX: Final = 3
+"""The most failing runs that are shrunk at once; `tracegen shrink` can shrink any other."""
+
+
+def sim_command(
+    scenarios: Annotated[
+        list[str] | None, typer.Argument(metavar="[SCENARIO]...", help="Only these of the target's scenarios.")
+    ] = None,
+    target: Annotated[str, typer.Option(help=f"What to simulate: {', '.join(TARGETS)}.")] = "cluster",
+    lists: Annotated[bool, typer.Option("--list", help="Describe the targets, or the scenarios of one.")] = False,
+    seeds: Seeds = None,
+    mutant: Mutants = None,
+    jobs: Jobs = None,
+    cluster: Annotated[
+        str | None, typer.Option(metavar="ADDRESS", help="Run on the Dask cluster of this scheduler.")
+    ] = None,
+    runs: Runs = RUNS / "sim",
+    keep_all: Annotated[bool, typer.Option("--keep-all", help="Also keep adequate runs that pass.")] = False,
+    tlc_every: Annotated[int, typer.Option(min=0, help="TLC checks every n-th run, and failures; 0: none.")] = 50,
+    guided: Annotated[bool, typer.Option("--guided", help="Vary the clusters that reach something new.")] = False,
+    rank: Annotated[Path | None, typer.Option(help="Write the seeds that cover most of the spec here.")] = None,
+    shrink: Annotated[bool, typer.Option(help="Reduce the first failing clusters to small scenarios.")] = True,
+    junit: Annotated[Path | None, typer.Option(help="Write the verdict to this file, as JUnit XML.")] = None,
+    as_json: AsJson = False,
+) -> None:
+    """Simulate a cluster, or a part of one, with many seeds.
+
+    The same seed gives the same run. Every run is checked at once, and kept if it fails. If the target has traces, TLC
+    checks a sample and the failures too, and must agree.
+
+    For --cluster, start `dask scheduler`, and `dask worker ADDRESS` on each machine, all with the same Amberio. Kept
+    runs are sent here.
+
+    \b
+    Example: tracegen sim --seeds 1..2000
+             tracegen sim --target store --mutant cold-step-on-old
+             tracegen sim --target incidents body-is-lost --seeds 1..100
+             tracegen sim --seeds 1..100000 --cluster tcp://10.0.0.5:8786
+    """
+    if lists:
+        listed = find_target(target).scenarios() or TARGETS
+        return echo("\n".join(f"{name:{max(map(len, listed))}}  {each.summary}" for name, each in listed.items()))
+    cases = cases_of(target, scenarios or (), parse_seeds(seeds))
+    catalogue.changes_of(mutant or ())
+    if cluster is not None and jobs is not None:
+        raise HarnessError("--jobs is for the processes of this machine, --cluster for those of others; give one")
+    if guided and (scenarios or target != "cluster"):
+        raise HarnessError("--guided generates its own clusters; omit --target and scenarios")
+    if rank and (guided or mutant or not find_target(target).generator):
+        raise HarnessError("--rank is for generated clusters and the unmutated server; omit --guided and --mutant")
+    for file in filter(None, (rank, junit)):
+        _require_writable(file)
+    search = SeedSearch(
+        runs, tuple(mutant or ()), min(jobs or CORES, len(cases)), cluster, 1 if keep_all else tlc_every
+    )
+    results = guided_results(search, [case.seed for case in cases]) if guided else search.results(cases)
+    console, tally = Terminal(stderr=as_json, markup=False), SearchTally()
+    with Progress(target, f"0 of {len(cases)} runs") as progress:
+        passed = _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)
+        refused = [each for each in tally.failing if each.kept and {TRACE, HISTORY} & set(each.by)]
+        sample = refused + (passed[tlc_every - 1 :: tlc_every] if keep_all else passed) if tlc_every else []
+        for number, result in enumerate(sample, start=1):
+            progress.notify(f"TLC checks run {number} of {len(sample)}")
+            if tally.compare_with_tlc(result) and not (result.found or keep_all):
+                shutil.rmtree(result.kept, ignore_errors=True)
+    if shrink and find_target(target).generator:
+        _shrink_first(tally, console)
+    if as_json:
+        echo_json(tally.as_dict())
+    else:
+        if (faults := tally.table()).rows:
+            console.print(faults)
+        if tally.reached:
+            console.print(tally.seldom())
+        console.print("\n".join([*tally.disagreements, *tally.unchecked, *tally.lines()]))
+    verdict = tally.verdict(is_mutated=bool(mutant))
+    if junit:
+        junit.write_bytes(as_junit(verdict))
+    raise typer.Exit(verdict.exit_code)
+
+
+def _require_writable(file: Path) -> None:
+    """Fail now, and not after hours."""
+    try:
+        file.open("a").close()
+    except OSError as error:
+        raise HarnessError(f"{file} cannot be written: {error.strerror}") from None
+
+
+def _follow(
+    results: Iterator[RunResult], count: int, tally: SearchTally, console: Console, progress: Progress
+) -> list[RunResult]:
+    """Count the results, and print failures as they come. Returns the runs that have passed and were kept."""
+    passed = []
+    for result in results:
+        if result.found and len(tally.failing) >= KEPT_MAX:
+            shutil.rmtree(result.kept, ignore_errors=True)
+            result = replace(result, kept="")
+        elif result.found:
+            console.print("\n".join(failure_lines(result)))
+        elif result.kept:
+            passed.append(result)
+        tally.add(result)
+        pace = f"{tally.runs_a_minute:,.0f} a minute, {(count - tally.runs) / tally.runs_a_minute:.0f} min left"
+        progress.notify(f"{tally.runs} of {count} runs, {len(tally.failing)} failures, {pace}")
+    return passed
+
+
+def _ranking(results: Iterator[RunResult], file: Path) -> Iterator[RunResult]:
+    """Pass the results on, and then write the best seeds of those that passed."""
+    runs = {}
+    for result in results:
+        if not result.found:
+            runs[result.seed] = features(result.reached, result.effective)
+        yield result
+    file.write_text("".join(f"{seed}\n" for seed in ranked(runs)))
+
+
+def _shrink_first(tally: SearchTally, console: Console) -> None:
+    """Shrink the first failing runs. If one cannot be reproduced, print that and keep it as it is."""
+    for result in [result for result in tally.failing if result.kept][:SHRUNK_MAX]:
+        run_paths = RunPaths(Path(result.kept))
+        with Progress(f"shrinking {result.case}") as progress:
+            try:
+                shrunk = shrunk_to_file(run_paths, notify=progress.notify)
+            except HarnessError as error:
+                console.print(f"{result.case} cannot be shrunk: {error}")
+                continue
+        console.print("\n".join(summary_of(shrunk, run_paths.shrunk)))

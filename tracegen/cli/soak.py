@@ -1,0 +1,121 @@
+"""`tracegen soak` and `tracegen replay`."""
+
+import asyncio
+import sys
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from checker.progress import Progress
+from checker.terminal import echo, echo_json
+from tracegen.backends.choice import check_backend
+from tracegen.cli.options import (
+    RUNS,
+    AsJson,
+    Backend,
+    Mutants,
+    Runs,
+    Trusted,
+)
+from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.search.shrink.recorded import require_trusted
+from tracegen.search.soak.again import judge_again, run_again, runs_below
+from tracegen.search.soak.soaking import Soaked, soak
+
+
+def soak_command(
+    minutes: Annotated[float, typer.Option(min=0.1, max=7 * 24 * 60, help="Start no new run after this time.")] = 10.0,
+    seed: Annotated[int, typer.Option(min=0, help="The first; each run takes the next one.")] = 1,
+    backend: Backend = "process",
+    runs: Runs = RUNS / "soak",
+    mutant: Mutants = None,
+    metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Serve metrics for Prometheus here.")] = "",
+    as_json: AsJson = False,
+) -> None:
+    """Run random scenarios for a time, and keep those that fail.
+
+    A seed draws one of the scenarios that the backend can do, often with a fault of another one. A kept run has its
+    traces, history, logs, configuration and disks, the scenario with its seed, and in run.json the image's digest.
+    Ctrl-C ends it early, and leaves nothing of the run that it interrupts.
+
+    \b
+    Example: tracegen soak --minutes 30 --backend docker
+    """
+    done: list[Soaked] = []
+    with Progress("soak") as progress:
+        try:
+            check_backend(backend)
+            soaking = soak(backend, seed, minutes * 60, runs, mutant or [], progress.notify)
+            if metrics:
+                soaking = _counted(soaking, metrics)
+            asyncio.run(_follow(soaking, time.monotonic() + minutes * 60, done, as_json, progress))
+        except KeyboardInterrupt:
+            echo("ended early", err=True)
+    results = Counter(one.result for one in done)
+    if not as_json:
+        spent_s = sum(one.seconds for one in done)
+        echo(", ".join(f"{number} {result}" for result, number in results.most_common()) or "no run ended")
+        echo(f"{len(done)} runs in {spent_s:.0f} s: {3600 * len(done) / max(spent_s, 1):.0f} an hour")
+    if results["failed"]:
+        raise typer.Exit(REFUSED)
+    raise typer.Exit(ACCEPTED if results["accepted"] and not results["not made"] else UNCHECKED)
+
+
+def replay_command(
+    runs: Annotated[list[Path], typer.Argument(help="Directories of runs, or of many runs.")],
+    check_only: Annotated[
+        bool, typer.Option("--check-only", help="Only check them again, with the current spec and checker.")
+    ] = False,
+    trusted: Trusted = None,
+) -> None:
+    """Repeat kept runs, and compare the verdicts.
+
+    Each gets the same scenario, seed, faults and backend. In the simulator the same happens again, event by event. On
+    real nodes the timing differs, and so may the result.
+
+    \b
+    Example: tracegen replay runs/soak/soak-kill-one-17
+             tracegen replay runs/soak --check-only
+    """
+    found, changed = runs_below(runs), 0
+    for number, run_paths in enumerate(found, start=1):
+        with Progress(f"{run_paths.root}, {number} of {len(found)}") as progress:
+            if check_only:
+                one = asyncio.run(judge_again(run_paths))
+            else:
+                require_trusted(run_paths, trusted or ())
+                one, _ = asyncio.run(run_again(run_paths, progress.notify))
+        changed += one.now != (one.was or "accepted")
+        echo(f"{one.run}: {f'was {one.was}, is ' if one.was else ''}{one.now}{f' ({one.why})' if one.why else ''}")
+    echo(f"{len(found)} runs, {changed} with another verdict")
+    raise typer.Exit(REFUSED if changed else ACCEPTED)
+
+
+async def _counted(soaking: AsyncIterator[Soaked], address: str) -> AsyncIterator[Soaked]:
+    from tracegen.search.soak.metrics import SoakMetrics  # late: no other command needs Prometheus's library
+
+    metrics = SoakMetrics()
+    with metrics.served(address):
+        async for one in soaking:
+            metrics.count(one)
+            yield one
+
+
+async def _follow(
+    soaking: AsyncIterator[Soaked], end_s: float, done: list[Soaked], as_json: bool, progress: Progress
+) -> None:
+    """Print each run, and add it to `done`, which has the results also if the user interrupts."""
+    async for one in soaking:
+        done.append(one)
+        left_s = max(0.0, end_s - time.monotonic())
+        progress.label = f"soak, {len(done)} runs, {left_s / 60:.0f} min left"
+        if as_json:
+            echo_json(one)
+            sys.stdout.flush()
+        else:
+            why = f": {one.why}" if one.why else ""
+            echo(f"{one.seconds:5.1f} s  {one.result}  {one.scenario}, seed {one.seed}{why} {one.run}".rstrip())

@@ -1,1 +1,0 @@
-"""Generated mutants: made from the server's syntax trees, and simulated until a check catches them."""

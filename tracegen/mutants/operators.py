@@ -1,0 +1,340 @@
+"""Mutation operators: small changes to a syntax tree, each written as a mutant of `catalogue.py`.
+
+A condition is negated, a comparison is changed to a similar one, a number is off by one, a statement is omitted or
+swapped with the next, a call is not awaited. Code that no check of a run can observe is left alone: logs, metrics,
+error messages, assertions, annotations.
+"""
+
+import ast
+import hashlib
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from functools import cache, cached_property
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from checker.resources import package_directory
+from tracegen.core.errors import HarnessError
+from tracegen.mutants.catalogue import SOURCES, Change
+from tracegen.mutants.probes import ORDERINGS, Probe, When, span_of
+
+PACKAGES: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/archive")
+WAIVED: Final = package_directory("tracegen.mutants") / "waived"
+NEIGHBOURS: Final[dict[type[ast.cmpop], str]] = {
+    ast.Lt: "<=",
+    ast.LtE: "<",
+    ast.Gt: ">=",
+    ast.GtE: ">",
+    ast.Eq: "!=",
+    ast.NotEq: "==",
+    ast.In: "not in",
+    ast.NotIn: "in",
+    ast.Is: "is not",
+    ast.IsNot: "is",
+}
+OPPOSITES: Final = {"min": "max", "max": "min", "any": "all", "all": "any"}
+SMALL: Final = 2
+"""Adding one to a number up to this changes behaviour; adding one to a larger number mostly does not."""
+UNSEEN: Final = ("log", "metrics", "_metrics", "counters")
+"""Calls to these and their attributes are not part of what a server promises."""
+
+
+class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
+    """A mutant: the lines of a file that it changes, a description, and the change itself.
+
+    `code` is the first of the lines. If the file has that text in several functions or classes, `within` names this
+    one. Code outside functions has no `probe`: it may matter in every run.
+    """
+
+    file: str
+    line: int
+    code: str
+    what: str
+    probe: Probe | None
+    change: Change
+    within: str
+
+    @property
+    def key(self) -> tuple[str, str, str, str]:
+        """What a waiver names it by. No two mutants have the same."""
+        return self.file, self.within, self.code, self.what
+
+    @cached_property
+    def name(self) -> str:
+        """Stays the same while other lines of the file change."""
+        return f"{Path(self.file).stem}-{hashlib.sha256(msgspec.json.encode(self.change)).hexdigest()[:8]}"
+
+
+class Waiver(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Mutants of a line that no run can tell from the unmutated server, or that break no promise, and the reason."""
+
+    code: str
+    changes: tuple[str, ...]
+    why: str
+    within: str = ""
+
+
+@cache
+def waived() -> dict[tuple[str, str, str, str], str]:
+    """The reason why a mutant may survive, by `GeneratedMutant.key`."""
+    packages = (each.read_bytes() for each in WAIVED.glob("*.toml"))
+    files = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Waiver]]).items())
+    entries = ((file, one) for file, own in files for one in own)
+    return {(file, one.within, one.code, what): one.why for file, one in entries for what in one.changes}
+
+
+def generate(modules: Sequence[str]) -> list[GeneratedMutant]:
+    """All mutants of these files, or of the files below these directories, tests apart.
+
+    Raises HarnessError if one is missing.
+    """
+    made = []
+    for module in modules or PACKAGES:
+        place = SOURCES / module
+        files = [place] if place.is_file() else sorted(place.rglob("*.py"))
+        if not files:
+            raise HarnessError(f"--module is {module}; use a file or a directory of the server, such as {PACKAGES[0]}")
+        for file in (each for each in files if "tests" not in each.relative_to(SOURCES).parts):
+            made += mutants_of(str(file.relative_to(SOURCES)), file.read_text(encoding="utf-8"))
+    return made
+
+
+class _Edit(NamedTuple):
+    start: int
+    end: int
+    text: str
+    what: str
+    probe: Probe | None
+    within: str
+
+
+def mutants_of(file: str, source: str) -> list[GeneratedMutant]:
+    """All mutants of a source file, in line order."""
+    made = [_made(file, source, edit) for edit in _Edits(source).edits]
+    return list(_told_apart(sorted(made, key=lambda one: (one.line, one.what))))
+
+
+def _told_apart(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
+    """Mutants that would have the same key get a number from the second on."""
+    places = Counter(code for code, _ in {(one.code, one.within) for one in made})
+    seen = Counter[object]()
+    for one in made:
+        seen[one.key] += 1
+        what = one.what if seen[one.key] == 1 else f"{one.what} ({seen[one.key]})"
+        yield msgspec.structs.replace(one, what=what, within=one.within if places[one.code] > 1 else "")
+
+
+class _Edits(ast.NodeVisitor):
+    """Visits a module and collects possible edits. Positions are in characters from the start of the source."""
+
+    def __init__(self, source: str) -> None:
+        self.edits: list[_Edit] = []
+        self._source = source
+        self._runs_on_import = True
+        self._within: list[str] = []
+        lines = source.splitlines(keepends=True)
+        self._starts = [0]
+        for line in lines:
+            self._starts.append(self._starts[-1] + len(line))
+        self._lines = lines
+        self.visit(ast.parse(source))
+
+    # -- positions
+
+    def _at(self, line: int, byte: int) -> int:
+        return self._starts[line - 1] + len(self._lines[line - 1].encode()[:byte].decode())
+
+    def _span(self, node: ast.expr | ast.stmt) -> tuple[int, int]:
+        assert node.end_lineno is not None and node.end_col_offset is not None
+        return self._at(node.lineno, node.col_offset), self._at(node.end_lineno, node.end_col_offset)
+
+    def _text(self, node: ast.expr | ast.stmt) -> str:
+        start, end = self._span(node)
+        return self._source[start:end]
+
+    def _replace(self, node: ast.expr | ast.stmt, text: str, what: str, when: When = "evaluated") -> None:
+        self._note(*self._span(node), text, what, Probe(span_of(node), when))
+
+    def _note(self, start: int, end: int, text: str, what: str, probe: Probe) -> None:
+        self.edits.append(
+            _Edit(start, end, text, what, None if self._runs_on_import else probe, ".".join(self._within))
+        )
+
+    # -- ignored code
+
+    def visit_Raise(self, node: ast.Raise) -> None:
+        pass
+
+    def visit_Assert(self, node: ast.Assert) -> None:
+        pass
+
+    def visit_JoinedStr(self, node: ast.JoinedStr) -> None:
+        pass
+
+    def visit_AnnAssign(self, node: ast.AnnAssign) -> None:
+        if node.value is not None:
+            self.visit(node.value)
+
+    def visit_MatchValue(self, node: ast.MatchValue) -> None:
+        pass
+
+    def visit_arguments(self, node: ast.arguments) -> None:
+        pass
+
+    def visit_FunctionDef(self, node: ast.FunctionDef) -> None:
+        self._function(node)
+
+    def visit_AsyncFunctionDef(self, node: ast.AsyncFunctionDef) -> None:
+        self._function(node)
+
+    def _function(self, node: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
+        if node.name in ("collect", "__repr__"):
+            return
+        was, self._runs_on_import = self._runs_on_import, False
+        self._within.append(node.name)
+        self._body(node.body)
+        self._within.pop()
+        self._runs_on_import = was
+
+    def visit_ClassDef(self, node: ast.ClassDef) -> None:
+        self._within.append(node.name)
+        for statement in node.body:
+            self.visit(statement)
+        self._within.pop()
+
+    # -- mutations
+
+    def visit_If(self, node: ast.If) -> None:
+        self._negate(node.test)
+        self.visit(node.test)
+        self._body(node.body)
+        self._body(node.orelse)
+
+    def visit_While(self, node: ast.While) -> None:
+        if not isinstance(node.test, ast.Constant):
+            self._negate(node.test)
+        self.visit(node.test)
+        self._body(node.body)
+
+    def visit_IfExp(self, node: ast.IfExp) -> None:
+        self._negate(node.test)
+        self.generic_visit(node)
+
+    def visit_comprehension(self, node: ast.comprehension) -> None:
+        for test in node.ifs:
+            self._negate(test)
+        self.generic_visit(node)
+
+    def visit_Compare(self, node: ast.Compare) -> None:
+        before = node.left
+        for operator, after in zip(node.ops, node.comparators, strict=True):
+            start, end = self._span(before)[1], self._span(after)[0]
+            between = self._source[start:end]
+            if between.strip() and not set(between) & set("()#\n"):
+                other = NEIGHBOURS[type(operator)]
+                when: When = "equal" if type(operator) in ORDERINGS and len(node.ops) == 1 else "evaluated"
+                self._note(start, end, f" {other} ", f"{between.strip()} is {other}", Probe(span_of(node), when))
+            before = after
+        self.generic_visit(node)
+
+    def visit_BoolOp(self, node: ast.BoolOp) -> None:
+        for part in node.values:
+            neutral = "True" if isinstance(node.op, ast.And) else "False"
+            self._replace(part, neutral, f"{_short(self._text(part))} is not asked", "decides")
+        self.generic_visit(node)
+
+    def visit_Constant(self, node: ast.Constant) -> None:
+        if isinstance(node.value, bool):
+            self._replace(node, str(not node.value), f"{node.value} is {not node.value}")
+        elif isinstance(node.value, int) and node.value <= SMALL:
+            self._replace(node, str(node.value + 1), f"{node.value} is {node.value + 1}")
+
+    def visit_Call(self, node: ast.Call) -> None:
+        if _is_unseen(node):
+            return
+        if isinstance(node.func, ast.Name) and node.func.id in OPPOSITES:
+            other = OPPOSITES[node.func.id]
+            self._replace(node.func, other, f"{node.func.id} is {other}")
+        self.generic_visit(node)
+
+    def visit_With(self, node: ast.With) -> None:
+        self._body(node.body)
+
+    def visit_AsyncWith(self, node: ast.AsyncWith) -> None:
+        self._body(node.body)
+
+    def visit_For(self, node: ast.For) -> None:
+        self.visit(node.iter)
+        self._body(node.body)
+
+    def visit_Try(self, node: ast.Try) -> None:
+        for body in (node.body, *(handler.body for handler in node.handlers), node.orelse, node.finalbody):
+            self._body(body)
+
+    def _negate(self, test: ast.expr) -> None:
+        self._replace(test, f"(not ({self._text(test)}))", f"not: {_short(self._text(test))}")
+
+    def _body(self, body: list[ast.stmt]) -> None:
+        simple = [statement for statement in body if _is_simple(statement)]
+        for statement in simple:
+            self._replace(statement, "pass", f"left out: {_short(self._text(statement))}", "executed")
+            if isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Await):
+                waited = self._text(statement.value.value)
+                later = f'__import__("asyncio").ensure_future({waited})'
+                self._replace(statement, later, f"not waited for: {_short(waited)}", "executed")
+        for one, other in pairwise(body):
+            # the order of two plain assignments makes no difference
+            if one in simple and other in simple and (isinstance(one, ast.Expr) or isinstance(other, ast.Expr)):
+                start, end = self._span(one)[0], self._span(other)[1]
+                between = self._source[self._span(one)[1] : self._span(other)[0]]
+                swapped = self._text(other) + between + self._text(one)
+                what = f"after the next one: {_short(self._text(one))}"
+                self._note(start, end, swapped, what, Probe(span_of(one), "executed"))
+        for statement in body:
+            self.visit(statement)
+
+
+def _is_simple(statement: ast.stmt) -> bool:
+    """Can it be omitted without breaking the rest?"""
+    if isinstance(statement, ast.Expr):
+        value = statement.value.value if isinstance(statement.value, ast.Await) else statement.value
+        return isinstance(value, ast.Call) and not _is_unseen(value)
+    if isinstance(statement, ast.AugAssign):
+        return not _is_about_unseen(statement.target)
+    if isinstance(statement, ast.Assign):  # without the first assignment to a name, later uses would only crash
+        return all(isinstance(target, ast.Attribute | ast.Subscript) for target in statement.targets)
+    return False
+
+
+def _is_unseen(call: ast.Call) -> bool:
+    return isinstance(call.func, ast.Attribute) and _is_about_unseen(call.func.value)
+
+
+def _is_about_unseen(node: ast.expr) -> bool:
+    while isinstance(node, ast.Attribute):
+        if node.attr in UNSEEN:
+            return True
+        node = node.value
+    return isinstance(node, ast.Name) and node.id in UNSEEN
+
+
+def _short(text: str) -> str:
+    joined = " ".join(text.split())
+    return joined if len(joined) <= 70 else f"{joined[:67]}..."
+
+
+def _made(file: str, source: str, edit: _Edit) -> GeneratedMutant:
+    """The change's text has whole lines, and as many around them as it takes to be unique in the file."""
+    first = source.rfind("\n", 0, edit.start) + 1
+    last = source.find("\n", edit.end)
+    last = len(source) if last < 0 else last + 1
+    while source.count(source[first:last]) > 1:
+        first = source.rfind("\n", 0, max(first - 1, 0)) + 1
+        last = min(len(source), source.find("\n", last) + 1 or len(source))
+    change = Change(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
+    line = source.count("\n", 0, edit.start) + 1
+    code = source.splitlines()[line - 1].strip()
+    return GeneratedMutant(file, line, code, edit.what, edit.probe, change, edit.within)

@@ -1,0 +1,133 @@
+"""Which actions and branches of the spec a swarm has reached, and which it has not.
+
+A branch is one value of a field that spec/register.toml lists in an action's `branches`.
+"""
+
+import heapq
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from functools import cache
+from math import fsum
+from typing import Final
+
+from checker.errors import CannotCheck
+from checker.resources import spec_file
+from checker.trace import manifest
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.systems.amberio.watch.reached import Reached
+
+Branch = tuple[str, str]
+"""An action, and `field=value`, or "" for the action itself."""
+
+UNREACHABLE: Final[dict[Branch, str]] = {
+    ("Claim", "outcome=replayed"): "a claim finds nothing, so no write of its was recorded",
+    (
+        "Claim",
+        "operation=read",
+    ): "replicas disagree on a path, and the preferred one, which reads, does not know it",
+    ("Claim", "operation=amend"): "what is amended was read first, so somebody wrote it without a claim just before",
+}
+"""Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
+
+OF_THE_ARCHIVE: Final = frozenset(("Probe", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond"))
+"""The actions of Tiering.tla, which only runs with an archive have."""
+
+WITH_AN_ARCHIVE: Final = frozenset({("Collect", "was_finalized=true")})
+"""Branches of other actions that only runs with an archive have."""
+
+
+def branches_of(tuples: Iterable[Reached]) -> frozenset[Branch]:
+    """The actions and branches that these tuples cover."""
+    fields = _fields()
+    found: set[Branch] = set()
+    for action, *values in tuples:
+        found.add((action, ""))
+        found.update((action, f"{field}={value}") for field, value in zip(fields.get(action, ()), values, strict=False))
+    return frozenset(found)
+
+
+def never_reached(tuples: Iterable[Reached]) -> list[Branch]:
+    """All reachable branches of the spec that these tuples do not cover, in the manifest's order."""
+    reached = branches_of(tuples)
+    return [branch for branch in _all() if branch not in reached and branch not in UNREACHABLE]
+
+
+def actions() -> tuple[str, ...]:
+    """All actions of the spec, in the order of its manifest."""
+    return tuple(_manifest().kinds)
+
+
+def describe(branch: Branch) -> str:
+    return " ".join(part for part in branch if part)
+
+
+@cache
+def _manifest() -> manifest.Manifest:
+    try:
+        return manifest.read(spec_file(MANIFEST_NAME))
+    except CannotCheck as error:
+        raise HarnessError(str(error)) from error
+
+
+@cache
+def _fields() -> dict[str, tuple[str, ...]]:
+    return {name: kind.branches for name, kind in _manifest().kinds.items()}
+
+
+@cache
+def _all() -> tuple[Branch, ...]:
+    spec = _manifest()
+    found: list[Branch] = []
+    for name, kind in spec.kinds.items():
+        found.append((name, ""))
+        for field in kind.branches:
+            domain = spec.domains[kind.fields[field]]
+            values = ("false", "true") if domain.type == "bool" else domain.values
+            found.extend((name, f"{field}={value}") for value in values)
+    return tuple(found)
+
+
+# -- ranking: an order of seeds in which the first few cover the most
+# This is the "additional" strategy of Rothermel et al., Prioritizing Test Cases for Regression Testing, 2001, with
+# diminishing returns: reaching something once seldom shows its bug, so each repetition still counts, but less. A large
+# search at night can so choose the few seeds that gate merges by day.
+
+RANKED_MAX: Final = 200
+REPETITION: Final = 0.5
+"""Each time that something is reached again, it is worth this share of the last time."""
+
+
+def features(reached: Iterable[Reached], faults: Iterable[str]) -> frozenset[Reached]:
+    """The states of the spec that a run reached, and each of its actions with each kind of fault in that run."""
+    states = frozenset(reached)
+    return states | {("fault", fault, state[0]) for fault in faults for state in states}
+
+
+def ranked(runs: Mapping[int, frozenset[Reached]]) -> list[int]:
+    """The best seeds, best first, given the `features` of each.
+
+    All actions weigh about the same, however many classes of states they have; otherwise, Propose would decide alone.
+    """
+    everything = frozenset[Reached]().union(*runs.values())
+    classes = Counter(map(_kind, everything))
+    worth = {feature: 1 / classes[_kind(feature)] for feature in everything}
+
+    def entry(seed: int) -> tuple[float, int]:
+        return -fsum(worth[feature] for feature in runs[seed]), seed
+
+    best: list[int] = []
+    left = sorted(map(entry, runs))
+    while left and len(best) < RANKED_MAX:
+        now = entry(left[0][1])
+        if now != left[0]:  # worth only falls, so the others need not be brought up to date
+            heapq.heapreplace(left, now)
+            continue
+        best.append(heapq.heappop(left)[1])
+        for feature in runs[best[-1]]:
+            worth[feature] *= REPETITION
+    return best
+
+
+def _kind(feature: Reached) -> str:
+    return feature[1] if feature[0] == "fault" else feature[0]

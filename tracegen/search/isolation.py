@@ -1,0 +1,133 @@
+"""Runs a case with mutants that may hang, leak or crash: in a forked process with limits on time and memory.
+
+Starting Python costs more than a short simulation. So each thread keeps a process that has imported the libraries but
+not the server, and forks it whenever the mutants change.
+"""
+
+import os
+import resource
+import signal
+import sys
+import tempfile
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from multiprocessing import get_context
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from tracegen.backends.child import call_in_child
+from tracegen.backends.spawning import die_with_parent
+from tracegen.core.errors import HarnessError
+from tracegen.mutants import probes
+from tracegen.mutants.catalogue import SOURCES, Change, changes_of
+from tracegen.mutants.groups import Group
+from tracegen.mutants.process import begin
+from tracegen.mutants.start import compiled
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+
+HUNG: Final = "the run does not end"
+WALL_S_MAX: Final = 300
+"""For a mutant that waits for ever on a real thread, and so uses no processor time."""
+MEMORY_BYTES_MAX: Final = 6 << 30
+"""For a mutant that allocates without end. It gets a MemoryError before the kernel kills it, or something else."""
+_PRELOADED: Final = (
+    *("apsw", "awscrt.checksums", "boto3.session", "cryptography.hazmat.primitives.ciphers.aead"),
+    *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.runner.run", __name__),
+)
+
+
+def run_isolated(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunResult:
+    """Like `run_case`; a run that exceeds its limits has a finding. Raises HarnessError if it is killed."""
+    result: RunResult = call_in_child(_in_fork, case, runs, mutants, cpu_s_max, first=f"import {', '.join(_PRELOADED)}")
+    return replace(result, case=case.name, seed=case.seed)
+
+
+class _Fork:
+    """A process that runs cases with these mutants."""
+
+    def __init__(self, mutants: Group) -> None:
+        assert "impl" not in sys.modules, "code that has been imported cannot be changed"
+        context = get_context("fork")
+        self._pipe, theirs = context.Pipe()
+        self._process = context.Process(target=_serve, args=(mutants, _precompiled(mutants), theirs), daemon=True)
+        self._process.start()
+        theirs.close()
+
+    def run(self, case: Case, runs: Path, cpu_s_max: float) -> RunResult:
+        with tempfile.TemporaryDirectory(prefix="amberio-mutant-", ignore_cleanup_errors=True) as scratch:
+            try:
+                self._pipe.send((case, runs, cpu_s_max, scratch))
+                result: RunResult = self._pipe.recv()
+                return replace(result, probe_hits=result.probe_hits | probes.reported(Path(scratch)))
+            except (EOFError, ConnectionError):
+                self._process.join()
+        code = self._process.exitcode
+        if code in (-signal.SIGTERM, -signal.SIGKILL):
+            raise HarnessError(f"{case.name} was stopped from outside; is the machine out of memory?")
+        if code in (-signal.SIGPROF, -signal.SIGALRM):
+            return replace(RunResult.of([HUNG]), cpu_s=cpu_s_max)
+        return RunResult.of([f"the server's process ended with {code}"])
+
+    def end(self) -> None:
+        self._process.kill()  # a mutant may leave threads behind
+        self._process.join()
+        self._pipe.close()
+
+
+_idle: Final[dict[Group, _Fork]] = {}
+"""The last fork, if it may run another case."""
+
+
+def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunResult:
+    die_with_parent()
+    if _idle and mutants not in _idle:
+        _idle.popitem()[1].end()
+    fork = _idle.pop(mutants, None) or _Fork(mutants)
+    result = fork.run(case, runs, cpu_s_max)
+    # the time and the probe hits of a baseline run must include the server's imports
+    if mutants and not result.found and not result.probe_hits:
+        _idle[mutants] = fork
+    else:
+        fork.end()
+    return result
+
+
+@lru_cache(maxsize=1)
+def _precompiled(mutants: Group) -> Sequence[Change]:
+    """Their changes. Compiles once what each fork would: files with assertions, and those replaced as a whole."""
+    changes = changes_of(mutants)
+    for path, source in _sources().items():
+        own = [change.replace for change in changes if change.find == source]
+        if own or "assert " in source:
+            compiled(own[0] if own else source, path)
+    return changes
+
+
+@cache
+def _sources() -> dict[str, str]:
+    files = (file for file in (SOURCES / "impl").rglob("*.py") if "tests" not in file.parts)
+    return {str(file): file.read_text(encoding="utf-8") for file in files}
+
+
+def _serve(mutants: Group, changes: Sequence[Change], pipe: Connection) -> None:
+    begin(mutants, changes)
+    with open(os.devnull, "w") as nowhere:
+        os.dup2(nowhere.fileno(), sys.stderr.fileno())  # the error output of a mutant is of no interest
+    if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
+        resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, resource.RLIM_INFINITY))
+    while True:
+        case, runs, cpu_s_max, os.environ[probes.REPORTS] = pipe.recv()
+        if case.backend == "sim":  # real nodes are other processes, and their runs have time-outs
+            signal.setitimer(signal.ITIMER_PROF, cpu_s_max)
+            signal.setitimer(signal.ITIMER_REAL, WALL_S_MAX)
+        try:
+            result = run_case(case, runs, mutants)
+        except HarnessError as error:
+            result = RunResult.of([str(error)], by=HARNESS)
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        pipe.send(replace(result, probe_hits=dict(+probes.hits)))

@@ -1,0 +1,89 @@
+"""Every mutant is caught where its file says. The gate draws some from each target, and each area of the server."""
+
+from pathlib import Path
+
+import pytest
+
+from tracegen.mutants import catalogue
+from tracegen.search.mutants import MutantSearch, catches, simulated_cases
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.table import cases_of
+from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
+
+SAMPLED = {"incidents": 4, "store": 2, "crash": 2, "volumes": 1, "log-tier": 1}
+RUNS_MAX = {"store": 100, "volumes": 100, "bit-rot": 1}
+SEEDS = range(1, 11)
+OF_STRIPES = {name for name in catalogue.names("cluster") if name.startswith("stripe-")}
+
+BY_TRACE = ("accept-below-promise", "oldest-of-group-wins", "refused-but-written", "version-not-kept")
+BY_HISTORY = ("list-skips-unresolved", "etag-of-previous", "retry-new-write-id")
+BY_RUN = ("range-off-by-one", "part-not-fsynced", "parts-of-one")
+
+
+def suite_of(name: str, target: str, scenario: str) -> pytest.MarkDecorator:
+    if target != "cluster":
+        group = "crash" if target == "bit-rot" else target
+        return pytest.mark.sampled(SAMPLED[group], group)
+    package = "/".join(Path(catalogue.find(name).files[0]).parent.parts[:3])
+    return pytest.mark.sampled(1, package) if scenario else pytest.mark.deep
+
+
+def cases_for(name: str, target: str, scenario: str) -> list[Case]:
+    """Fewer than `tracegen mutants` would try, so that it is noticed when a mutant gets harder to catch."""
+    if target == "incidents":
+        return cases_of(target, [scenario])
+    if target == "cluster" and scenario:
+        return simulated_cases(target, scenario)[: 9 if name in OF_STRIPES else 17]
+    return simulated_cases(target, scenario)[: RUNS_MAX.get(target)]
+
+
+def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
+    """Mutants of stripes must be caught in a run that gets to its end."""
+    for case in cases:
+        result = run_case(case, runs, [name])
+        assert not result.is_crash, result.found
+        if catches(catalogue.find(name), case, result) and (result.counts or name not in OF_STRIPES):
+            if case.target == "cluster" and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in:
+                assert run_case(case, runs / "baseline").found == ()
+            print(f"{case.name} catches {name}")
+            return result
+    pytest.fail(f"{len(cases)} runs do not catch {name}")
+
+
+@pytest.mark.parametrize(
+    ("name", "target", "scenario"),
+    [
+        pytest.param(name, *where, id=f"{name}-in-{where[0]}", marks=suite_of(name, *where))
+        for name in catalogue.names()
+        for where in catalogue.find(name).targets.items()
+    ],
+)
+def test_a_mutant_is_caught_where_its_file_says(name: str, target: str, scenario: str, tmp_path: Path) -> None:
+    if target == "crash":
+        need_fuse()
+    caught(name, cases_for(name, target, scenario), tmp_path)
+
+
+@pytest.mark.sampled(3)
+@pytest.mark.parametrize(
+    ("name", "side"),
+    [
+        *((name, "trace") for name in BY_TRACE),
+        *((name, "history") for name in BY_HISTORY),
+        *((name, "run") for name in BY_RUN),
+    ],
+)
+def test_a_mutant_is_found_within_a_few_seeds_by_the_side_that_can_see_it(name: str, side: str, tmp_path: Path) -> None:
+    result = caught(name, cases_of("cluster", (), SEEDS), tmp_path)
+    assert side in result.by
+    assert (Path(result.kept) / "history.ndjson").is_file()
+
+
+@pytest.mark.deep
+def test_a_search_in_forked_processes_comes_to_the_same(tmp_path: Path) -> None:
+    name, cases = "promise-lower", cases_of("cluster", (), SEEDS)
+    search = MutantSearch({name: catalogue.find(name)}, tmp_path / "there", jobs=2)
+    search.alone({name: cases})
+    here, there = caught(name, cases, tmp_path / "here"), search.records[name].caught
+    assert there is not None and (there.case, there.counts, there.found) == (here.case, here.counts, here.found)

@@ -1,0 +1,185 @@
+"""`tracegen sim`: its findings, the runs that it keeps, its output and its exit codes."""
+
+import json
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from typer.testing import CliRunner
+
+from checker.tests.support import verdict_with
+from tracegen.cli.main import app
+from tracegen.core.errors import HarnessError
+from tracegen.runner.checking import Checked
+from tracegen.search import tally
+from tracegen.search.seeds import SeedSearch, run_case
+from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.targets.table import cases_of
+
+WAIT_S = 30.0
+
+
+def invoke(*arguments: str) -> tuple[int, str, str]:
+    result = CliRunner().invoke(app, ["sim", *arguments])
+    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+    return result.exit_code, result.stdout, result.stderr
+
+
+def test_honest_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, is_small: bool) -> None:
+    last = 2 if is_small else 6
+    code, text, _ = invoke("--seeds", f"1..{last}", "--jobs", "1", "--tlc-every", "0", "--runs", str(tmp_path / "sim"))
+    assert code == 0, text
+    assert f"runs        {last} in" in text and "failures    0" in text
+    assert not (tmp_path / "sim").exists()
+
+
+@pytest.mark.deep
+def test_a_mutant_that_some_seed_shows_is_a_success_and_its_runs_are_kept_whole(tmp_path: Path) -> None:
+    keep = tmp_path / "sim"
+    arguments = ("--seeds", "1..4", "--jobs", "1", "--tlc-every", "0", "--mutant", "quorum-of-one", "--runs", str(keep))
+    code, text, _ = invoke(*arguments)
+    assert code == 0, text
+    kept = sorted(keep.iterdir())
+    assert kept and re.search(f"FAILS .trace[a-z, ]*.; kept in {re.escape(str(kept[0]))}", text)
+    assert {"run.json", "scenario.toml", "history.ndjson", "traces"} <= {file.name for file in kept[0].iterdir()}
+
+
+FAILS = RunResult.of(["n1 does not answer"])
+CRASHES = RunResult.of(["ZeroDivisionError"], by=HARNESS)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "honest", "with_mutant"),
+    [
+        ((), 0, 1),
+        ((FAILS,), 1, 0),
+        ((CRASHES,), 2, 2),
+        ((FAILS, CRASHES), 1, 2),
+    ],
+)
+def test_the_exit_code_shows_whether_a_seed_failed_or_could_not_be_run(
+    outcomes: tuple[RunResult, ...], honest: int, with_mutant: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(SeedSearch, "results", lambda *_: [RunResult.of([]), *outcomes])
+    arguments = ("--seeds", "1..3", "--runs", str(tmp_path))
+    assert invoke(*arguments)[0] == honest
+    assert invoke(*arguments, "--mutant", "quorum-of-one")[0] == with_mutant
+
+
+def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In simulated time no machine is too busy, so the server is to blame."""
+
+    def stuck(*_: object, **__: object) -> None:
+        raise HarnessError("clients still wait 60 s after the load's end")
+
+    monkeypatch.setattr(session, "simulate", stuck)
+    code, text, _ = invoke("--seeds", "1", "--jobs", "1", "--runs", str(tmp_path))
+    assert code == 1
+    assert "cluster-1 FAILS (run)" in text and "clients still wait" in text
+
+
+@pytest.mark.parametrize("is_found", [True, False])
+def test_a_run_on_which_the_checker_comes_to_no_verdict_is_not_accepted(
+    is_found: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    outcome = replace(RunResult.of(["broken"] * is_found, by="trace"), kept=str(tmp_path / "1"))
+
+    async def endless(places: object) -> Checked:
+        raise HarnessError("the checker has no verdict after 900 s")
+
+    monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
+    monkeypatch.setattr(tally, "verify", endless)
+    code, text, _ = invoke("--seeds", "1", "--no-shrink", "--runs", str(tmp_path))
+    assert code == (1 if is_found else 2)
+    assert "1 without a verdict" in text
+
+
+@pytest.mark.deep
+def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
+    def facts(jobs: int) -> list[tuple[int, dict[str, int], dict[str, int]]]:
+        outcomes = SeedSearch(tmp_path / str(jobs), jobs=jobs).results(cases_of("cluster", (), range(1, 25)))
+        return sorted((one.seed, one.counts, one.injected) for one in outcomes)
+
+    assert facts(2) == facts(1)
+
+
+@pytest.mark.deep
+def test_a_run_that_is_wanted_is_kept_although_nothing_is_wrong_with_it(tmp_path: Path) -> None:
+    kept = [
+        one for one in SeedSearch(tmp_path, keep_every=5).results(cases_of("cluster", (), range(1, 11))) if one.kept
+    ]
+    assert 1 <= len(kept) <= 2
+    assert all(one.is_adequate and (Path(one.kept) / "run.json").exists() for one in kept)
+
+
+def test_what_breaks_the_harness_is_an_outcome_and_no_end_of_the_swarm(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise ZeroDivisionError("a bug of ours")
+
+    monkeypatch.setattr(session, "simulate", fail)
+    outcome = run_case(Case(1), tmp_path)
+    assert outcome.is_crash and "a bug of ours" in outcome.found[0]
+    code, text, _ = invoke("--seeds", "1..2", "--jobs", "1", "--runs", str(tmp_path))
+    assert code == 2
+    assert "cluster-2 FAILS (harness)" in text
+
+
+@pytest.mark.parametrize(("found", "status"), [(("trace: broken",), "accepted"), ((), "refused")])
+def test_tlc_and_the_checks_in_the_loop_must_agree(
+    found: tuple[str, ...], status: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    outcome = replace(RunResult.of(found, by="trace"), kept=str(tmp_path / "1"))
+
+    async def verify(places: object) -> Checked:
+        return Checked(verdict_with(status), 0, "", 0.1)
+
+    monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
+    monkeypatch.setattr(tally, "verify", verify)
+    code, text, _ = invoke("--seeds", "1", "--jobs", "1", "--runs", str(tmp_path))
+    assert code == 1
+    assert f"{status} by TLC" in text
+
+
+def test_json_is_all_that_is_printed_on_standard_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    outcome = replace(RunResult.of([], {"operations": 200}), injected={"kill": 2}, effective={"kill": 1})
+    monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
+    code, text, _ = invoke("--seeds", "3", "--json", "--runs", str(tmp_path))
+    assert code == 0
+    report = json.loads(text)
+    assert (report["runs"], report["counts"]["operations"], report["faults"]) == (
+        1,
+        200,
+        {"kill": {"injected": 2, "effective": 1}},
+    )
+    assert "Evict" in report["reached"]["never"], "a swarm that never evicted says so"
+
+
+@pytest.mark.deep
+def test_the_processes_of_a_swarm_end_with_it_however_it_ends(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "tracegen", "sim", "--seeds", "1..9999", "--jobs", "2", "--runs", str(tmp_path)]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True) as sim:
+        assert sim.stderr is not None and any(b"a minute" in line for line in sim.stderr)  # its workers run
+        sim.kill()
+    end_s = time.monotonic() + WAIT_S
+    while of_session(sim.pid):
+        assert time.monotonic() < end_s, of_session(sim.pid)
+        time.sleep(0.1)
+
+
+def of_session(leader: int) -> list[str]:
+    """The living processes of a session."""
+    listed = subprocess.run(["ps", "-e", "-o", "sess=,stat=,pid="], capture_output=True, text=True, check=True)
+    lines = (line.split() for line in listed.stdout.splitlines())
+    return [pid for session, state, pid in lines if int(session) == leader and not state.startswith("Z")]
+
+
+def test_no_seeds_at_all_is_a_mistake(tmp_path: Path) -> None:
+    code, _, text = invoke("--seeds", "", "--runs", str(tmp_path))
+    assert code == 2 and "--seeds is ''" in text

@@ -1,0 +1,100 @@
+"""The input and the output of every target of the simulator."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from checker.verdict import RUN, Anomaly, Check, Verdict
+from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.watch.reached import Reached
+
+HARNESS: Final = "harness"
+"""In place of a check's name, for a run that the harness itself could not complete."""
+FINDINGS_MAX: Final = 20
+
+
+@dataclass(frozen=True)
+class Case:
+    """What determines a run. A cluster's scenario is generated from the seed unless one is given."""
+
+    seed: int
+    target: str = "cluster"
+    scenario: str | Scenario = ""
+    backend: str = "sim"
+
+    @property
+    def name(self) -> str:
+        """Identifies the run in reports, and names its directory."""
+        scenario = Path(self.scenario).stem if isinstance(self.scenario, str) else self.scenario.name
+        backend = "" if self.backend == "sim" else self.backend
+        return "-".join(filter(None, (self.target, scenario, backend, str(self.seed))))
+
+
+class TargetScenario(NamedTuple):
+    """One of the fixed scenarios of a target, such as an incident, and the seeds that it gets by default."""
+
+    summary: str
+    seeds: Sequence[int]
+
+
+class RunResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The verdict on one case, and what its run has exercised.
+
+    - `counts`: how often things happened that the target cares about, such as operations or power cuts.
+    - `injected`, `effective`: the faults of each kind, and those that a probe saw take effect.
+    - `reached`: the parts of the spec that its traces reached.
+    - `probe_hits`: see `tracegen/mutants/probes.py`.
+    - `kept`: the run directory, if it was kept.
+    """
+
+    verdict: Verdict
+    counts: dict[str, int] = {}
+    injected: dict[str, int] = {}
+    effective: dict[str, int] = {}
+    reached: frozenset[Reached] = frozenset()
+    probe_hits: dict[str, int] = {}
+    case: str = ""
+    seed: int = 0
+    cpu_s: float = 0.0
+    kept: str = ""
+
+    @staticmethod
+    def of(found: Sequence[str], counts: Mapping[str, int] | None = None, by: str = RUN) -> "RunResult":
+        """The result of a run with only one check."""
+        check = Check(by, [Anomaly("problem", text) for text in found[:FINDINGS_MAX]])
+        return RunResult(verdict=Verdict(checks=[check]), counts=dict(counts or {}))
+
+    @property
+    def found(self) -> tuple[str, ...]:
+        """See `findings`."""
+        return findings(self.verdict)
+
+    @property
+    def by(self) -> tuple[str, ...]:
+        """The checks that have findings."""
+        return self.verdict.refused_by
+
+    @property
+    def is_crash(self) -> bool:
+        """Did the harness itself fail?"""
+        return HARNESS in self.by
+
+    @property
+    def is_adequate(self) -> bool:
+        """Is the run evidence? It is not if a fault had no effect, for example."""
+        return not self.verdict.reasons and not self.is_crash
+
+    @property
+    def headline(self) -> str:
+        """The first finding in one line; "" if there is none."""
+        lines = self.found[0].strip().splitlines() if self.found else [""]
+        return lines[-1] if "Traceback" in lines[0] else lines[0]
+
+
+def findings(verdict: Verdict) -> tuple[str, ...]:
+    """The first anomalies of a verdict as text, each with the name of its check."""
+    texts = (f"{check.name}: {anomaly.explanation}" for check in verdict.checks for anomaly in check.anomalies)
+    return tuple(texts)[:FINDINGS_MAX]

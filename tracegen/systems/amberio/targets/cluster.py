@@ -1,0 +1,41 @@
+"""Runs a scenario on a whole cluster. A simulated run gets the fast checks (`watch`), one on real nodes TLC."""
+
+import asyncio
+from collections import Counter
+
+import msgspec
+
+from checker.verdict import run_check
+from tracegen.backends.choice import check_backend, execute_on
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+from tracegen.faults.inject import Injection
+from tracegen.mutants.process import mutants_here
+from tracegen.runner.checking import verify
+from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.watch.check import check_run
+
+
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Execute the run, write its directory, and check it."""
+    scenario = scenarios.find(case.scenario) if isinstance(case.scenario, str) else case.scenario
+    check_backend(case.backend, scenario)
+    if case.backend != "sim":
+        asyncio.run(execute_on(case.backend, scenario, case.seed, run_paths, mutants=mutants_here()))
+        verdict = asyncio.run(verify(run_paths)).verdict
+        return RunResult(verdict=verdict, counts={"events": verdict.events})
+    try:
+        report = session.simulate(scenario, case.seed, run_paths, mutants=mutants_here())
+        verdict, reached = check_run(run_paths)
+    except HarnessError as error:
+        return RunResult.of([str(error)])  # in virtual time no machine is too busy, so the server is to blame
+    injections = [msgspec.json.decode(line, type=Injection) for line in run_paths.faults.read_bytes().splitlines()]
+    return RunResult(
+        verdict=verdict.extended(run_check((), report.inadequate)),
+        counts={"operations": report.operations["total"], "events": verdict.events},
+        injected=Counter(injection.nemesis for injection in injections),
+        effective=Counter(injection.nemesis for injection in injections if injection.bit),
+        reached=reached,
+    )

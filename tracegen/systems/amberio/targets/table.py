@@ -1,0 +1,82 @@
+"""All targets of the simulator. To add one, write a module with `simulate(case, run_paths)`, and add a row here.
+
+A module may also have `SCENARIOS`, if it runs fixed scripts and a seed only varies them. Modules are imported on first
+use: they import the server, which a process must not do before it has its mutants.
+"""
+
+import importlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from types import ModuleType
+from typing import Final
+
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.generator import base, extensions
+from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
+
+
+@dataclass(frozen=True)
+class SimTarget:
+    """`seeds` is how many it gets by default. A target that simulates a cluster has a `generator` of scenarios."""
+
+    summary: str
+    module: str = "cluster"
+    seeds: int = 200
+    generator: Callable[[int], Scenario] | None = None
+
+    def simulate(self, case: Case, run_paths: RunPaths) -> RunResult:
+        """Run a case in this process. Raises HarnessError if this machine cannot."""
+        if self.generator and not case.scenario:
+            case = replace(case, scenario=self.generator(case.seed))
+        result: RunResult = self._imported().simulate(case, run_paths)
+        return result
+
+    def scenarios(self) -> Mapping[str, TargetScenario]:
+        """Its fixed scenarios, if it has any."""
+        return {} if self.generator else getattr(self._imported(), "SCENARIOS", {})
+
+    def _imported(self) -> ModuleType:
+        return importlib.import_module(f"{__package__}.{self.module}")
+
+
+TARGETS: Final[Mapping[str, SimTarget]] = {
+    "cluster": SimTarget("faults, corners and hangs in rotation", generator=extensions.rotation),
+    "faults": SimTarget("1 to 7 nodes with a random load and random faults", generator=base.draw),
+    "corners": SimTarget("written scenarios in which settings and faults coincide", generator=extensions.corner),
+    "hangs": SimTarget("a node hangs, and clients of the others must not notice", generator=extensions.hanging),
+    "membership": SimTarget("faults and changes of membership, on up to 16 nodes", generator=extensions.membership),
+    "brief-membership": SimTarget("the same in short runs of at most four nodes", generator=extensions.brief),
+    "erasure": SimTarget("faults with erasure codes, and their conversion", generator=extensions.erasure),
+    "glitches": SimTarget("faults, and late or failed calls at rare places", generator=extensions.glitches),
+    "incidents": SimTarget("data lost for good, and the manual's way to recover", "incidents.run"),
+    "volumes": SimTarget("a block volume on a cluster under faults", "volumes", 100),
+    "log-tier": SimTarget("the log-authoritative tier under faults and crashes", "log_tier.run", 50),
+    "store": SimTarget("the store of one node against a model", "store.run", 50),
+    "crash": SimTarget("real storage code on all that a crash may leave (FUSE)", "crash.run"),
+    "bit-rot": SimTarget("damaged pages of a large database, and of an archive", "bit_rot.run", 3),
+    "behaviours": SimTarget("the protocol code follows behaviours that TLC generates", "behaviours", 3),
+}
+
+
+def find_target(name: str) -> SimTarget:
+    """Raises HarnessError if there is none."""
+    if name not in TARGETS:
+        raise HarnessError(f"no target is called {name!r}; there are: {', '.join(TARGETS)}")
+    return TARGETS[name]
+
+
+def cases_of(name: str, chosen: Sequence[str] = (), seeds: Sequence[int] = ()) -> list[Case]:
+    """The cases of a target: its chosen scenarios or all, with these seeds or the default ones. Raises HarnessError."""
+    target = find_target(name)
+    if target.generator:
+        defaults: dict[str, Sequence[int]] = {each: [scenarios.find(each).seed] for each in chosen}
+    else:
+        known = target.scenarios()
+        if unknown := [each for each in chosen if each not in known]:
+            raise HarnessError(f"{name} has no scenario {unknown[0]!r}; it has: {', '.join(known) or 'none'}")
+        defaults = {each: known[each].seeds for each in chosen or known}
+    defaults = defaults or {"": range(1, target.seeds + 1)}
+    return [Case(seed, name, scenario) for scenario, own in defaults.items() for seed in seeds or own]
