@@ -37,9 +37,10 @@ gate: lint  ## what a merge must pass: `make test`, models, simulations, mutants
 test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
 	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
 
-lint: .venv/.ready  ## check style and types
+lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/lint-imports --no-cache
 	$(BIN)/mypy
 
 atheris: .venv/.ready

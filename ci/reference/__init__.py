@@ -11,7 +11,19 @@ from typing import Final
 
 from checker.modelcheck.results import results_page
 from checker.trace import manifest
-from ci.reference import admin, condition_keys, configuration, dashboards, errors, grafana, iam, metrics, s3, trace
+from ci.reference import (
+    admin,
+    architecture,
+    condition_keys,
+    configuration,
+    dashboards,
+    errors,
+    grafana,
+    iam,
+    metrics,
+    s3,
+    trace,
+)
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 GENERATED: Final[dict[str, Callable[[], str]]] = {
@@ -24,6 +36,7 @@ GENERATED: Final[dict[str, Callable[[], str]]] = {
     "docs/reference/iam-actions.md": iam.document,
     "docs/reference/metrics.md": metrics.document,
     "docs/reference/s3.md": s3.document,
+    architecture.PAGE: partial(architecture.document, ROOT),
     "spec/trace.schema.json": trace.schema,
     "spec/README.md": lambda: trace.with_events((ROOT / "spec/README.md").read_text(encoding="utf-8")),
     "spec/RESULTS.md": lambda: results_page(ROOT / "spec"),

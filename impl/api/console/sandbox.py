@@ -22,14 +22,14 @@ _PASSIVE: Final = re.compile(
 """Types that browsers neither run nor sniff as one that they run. Their viewers of PDF and video fail in a sandbox."""
 
 
-def sandboxed(answer: Response) -> Response:
+def sandboxed(response: Response) -> Response:
     """The answer, in a sandbox unless it is certain to be passive."""
-    for name, value in answer.headers:
+    for name, value in response.headers:
         if name == "Content-Type" and _is_passive(value):
-            return answer
-    if answer.status == 304:  # the cached answer keeps its own policy
-        return answer
-    return Response(answer.status, (*answer.headers, SANDBOX), answer.body, answer.length)
+            return response
+    if response.status == 304:  # the cached answer keeps its own policy
+        return response
+    return Response(response.status, (*response.headers, SANDBOX), response.body, response.length)
 
 
 @memoize()

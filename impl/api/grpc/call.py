@@ -24,7 +24,7 @@ USER_METADATA: Final = "x-amz-meta-"
 class CallLimits(NamedTuple):
     """What the calls of a service share."""
 
-    places: "InProgress"
+    in_progress: "InProgress"
     documents: DocumentBudget
     message_bytes_max: int
 
@@ -32,7 +32,7 @@ class CallLimits(NamedTuple):
 class Call:
     """A call of `method`, a protobuf descriptor. `trailers` are sent with its status.
 
-    It holds one of `limits.places` from `enter` to `leave`, and is the `Connection` that they know.
+    It holds one of `limits.in_progress` from `enter` to `leave`, and is the `Connection` that they know.
     """
 
     def __init__(self, context: Any, method: Any, relay: Relay, frontend: Frontend, limits: CallLimits) -> None:
@@ -53,7 +53,7 @@ class Call:
         self._context = context
         self._method = method
         self._frontend = frontend
-        self._places = limits.places
+        self._in_progress = limits.in_progress
         self._has_place = False
         self._is_displaced = False
         self._timeout: asyncio.Timeout | None = None
@@ -67,8 +67,8 @@ class Call:
         """Take a place. Raises Overloaded; call `leave` in any case."""
         self._has_place = True
         self.relay.count_calls(1)
-        self._places.begin(self)
-        if not self._places.has_space_for(self):
+        self._in_progress.begin(self)
+        if not self._in_progress.has_space_for(self):
             raise Overloaded("too many gRPC calls at once at this node; try again, or use another one")
 
     def leave(self) -> None:
@@ -77,7 +77,7 @@ class Call:
         if self._has_place:
             self._has_place = False
             self.relay.count_calls(-1)
-            self._places.end(self)
+            self._in_progress.end(self)
 
     def give_way(self) -> None:
         """Stop waiting for the client, as others need this place."""

@@ -68,7 +68,7 @@ class GrpcServer:
         self._add(standard.HEALTH.full_name, standard.HEALTH, health, reserved)
         for name in (standard.REFLECTION.full_name, standard.REFLECTION_V1):
             self._add(name, standard.REFLECTION, {"ServerReflectionInfo": standard.reflect}, reserved)
-        metrics.calls, metrics.connections = ordinary.places, self._relays.by_peer
+        metrics.calls, metrics.connections = ordinary.in_progress, self._relays.by_peer
 
     async def start(self) -> None:
         """Serve from now on."""

@@ -49,18 +49,21 @@ def accelerator(delegate: HTTPServerConnectionDelegate) -> HttpServer:
 class _Message(HTTPConnection):
     """A request as far as it is parsed and not yet delivered, and what its delegate writes the response to."""
 
-    delegate: HTTPMessageDelegate | None = None
-    on_close: Callable[[], None] | None = None
-    is_parsed = False
-    is_delivered = False
-
     def __init__(self, stream: "_Stream", start_line: RequestStartLine, headers: dict[bytes, bytes], keep_alive: bool):
         self.stream = stream
         self.start_line = start_line
         self.headers = headers
         self.keep_alive = keep_alive
         self.pieces: list[bytes] = []
-        self.expects_continue = headers.get(b"expect", b"").lower() == b"100-continue"
+        self.delegate: HTTPMessageDelegate | None = None
+        self.on_close: Callable[[], None] | None = None
+        self.is_parsed = False
+        self.is_delivered = False
+        self.has_responded = False
+
+    @property
+    def expects_continue(self) -> bool:
+        return self.headers.get(b"expect", b"").lower() == b"100-continue" and self.start_line.version == "HTTP/1.1"
 
     def set_close_callback(self, callback: Callable[[], None] | None) -> None:
         self.on_close = callback
@@ -70,8 +73,8 @@ class _Message(HTTPConnection):
     ) -> "asyncio.Future[None]":
         assert isinstance(start_line, ResponseStartLine)
         head = head_bytes(start_line, headers)
-        self.expects_continue = False
-        if b"\nContent-Length: " not in head and start_line.code not in BODILESS:
+        self.has_responded = True
+        if head.find(b"\nContent-Length: ") < 0 and start_line.code not in BODILESS:
             self.keep_alive = False  # the end of the connection ends the body
         return self.stream.client_socket.write(head + chunk if chunk else head)
 
@@ -164,8 +167,8 @@ class _Stream:
         elif message.is_parsed:
             message.is_delivered = True
             message.delegate.finish()
-        elif message.expects_continue and message.start_line.version == "HTTP/1.1":
-            message.expects_continue = False
+        elif message.expects_continue and not message.has_responded:
+            message.has_responded = True
             self._connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         else:
             return False

@@ -170,14 +170,6 @@ class Exchange(HTTPMessageDelegate):
     """
 
     request: Request
-    stream: BodyStream | None = None
-    _small_body: bytearray | None = None  # while it is arriving
-    _may_read: "asyncio.Future[None] | None" = None  # the server waits for it
-    _may_write: "asyncio.Future[None] | None" = None  # the response waits for it
-    _task: "asyncio.Task[None] | None" = None
-    _pace: Pace | None = None
-    _is_closed = False
-    _sent_bytes = 0
 
     def __init__(self, router: Router, http: HTTP1Connection, socket: ClientSocket) -> None:
         self.client = socket.client
@@ -185,6 +177,14 @@ class Exchange(HTTPMessageDelegate):
         self._frontend = router.frontend
         self._http = http
         self._socket = socket
+        self.stream: BodyStream | None = None
+        self._small_body: bytearray | None = None  # while it is arriving
+        self._may_read: asyncio.Future[None] | None = None  # the server waits for it
+        self._may_write: asyncio.Future[None] | None = None  # the response waits for it
+        self._task: asyncio.Task[None] | None = None
+        self._pace: Pace | None = None
+        self._is_closed = False
+        self._sent_bytes = 0
 
     # -- called by the server
 
@@ -437,8 +437,10 @@ def _request_of(start_line: RequestStartLine, headers: dict[bytes, bytes], reque
     path, _, query = target.partition("#")[0].partition("?")
     request = Request(method, path, query, headers, request_id)
     request.version = version.removeprefix("HTTP/")
-    options = headers.get(b"connection", b"").lower()
-    request.keep_alive = b"close" not in options and (request.version == "1.1" or b"keep-alive" in options)
+    request.keep_alive = version == "HTTP/1.1"
+    if options := headers.get(b"connection"):
+        named = options.decode("latin-1").lower()
+        request.keep_alive = "close" not in named and (request.keep_alive or "keep-alive" in named)
     return request
 
 

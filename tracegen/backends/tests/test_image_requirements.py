@@ -2,17 +2,17 @@
 
 from importlib import metadata
 
+import grimp
 import pytest
 from packaging.utils import canonicalize_name
 
-from integration.project.test_layout import imported, sources
 from tracegen.backends.docker.requirements import HARNESS_ONLY, installed_versions, of_node, of_rig
 
 
 @pytest.mark.gate
 def test_the_node_requires_what_the_server_imports() -> None:
     owners = metadata.packages_distributions()
-    modules = {module.partition(".")[0] for file in sources("impl") for module in imported(file)} - {"impl"}
+    modules = grimp.build_graph("impl", include_external_packages=True, cache_dir=None).modules - {"impl"}
     used = {canonicalize_name(owner) for module in modules for owner in owners.get(module, ())}
     assert {each.name for each in of_node()} - used == {"async-timeout"}, "add it to HARNESS_ONLY"
     of_other_extras = {"fastavro", "pyarrow", "pyiceberg", "pyparsing", "sqlglot"}

@@ -40,7 +40,7 @@ Run = Callable[[Scenario, HttpLimits, ssl.SSLContext | None], None]
 
 @pytest.fixture(params=LOOPS)
 def run(request: pytest.FixtureRequest) -> Run:
-    """Runs a story against a fresh node, on each event loop."""
+    """Runs a scenario against a fresh node, on each event loop."""
 
     def run_on_loop(scenario: Scenario, limits: HttpLimits, tls: ssl.SSLContext | None) -> None:
         async def main() -> None:
@@ -54,7 +54,7 @@ def run(request: pytest.FixtureRequest) -> Run:
 
 
 def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
-    """A turn takes long when a node is busy, and whoever comes after the crowd waits for all of them."""
+    """A turn takes long when a node is busy, and a client that comes after the crowd waits for all of them."""
 
     async def scenario(rig: Rig) -> None:
         with ExitStack() as crowd:
@@ -69,7 +69,7 @@ def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
     run(scenario, HttpLimits(), None)
 
 
-def test_clients_that_do_not_begin_their_handshake_make_room_for_others(run: Run) -> None:
+def test_clients_that_do_not_begin_their_handshake_are_closed_for_others(run: Run) -> None:
     async def scenario(rig: Rig) -> None:
         async with rig.client() as first, rig.client() as second:
             await until(lambda: len(rig.frontend.connections) == 2)

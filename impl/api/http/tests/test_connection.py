@@ -138,7 +138,7 @@ def test_requests_before_a_fault_are_still_answered(http_server: str) -> None:
     run(http_server, scenario)
 
 
-def test_a_client_that_only_half_closes_still_gets_its_answers(http_server: str) -> None:
+def test_a_client_that_only_half_closes_still_gets_its_responses(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1") + request_bytes("GET", BLOBS + "a"))
@@ -334,7 +334,7 @@ def test_a_client_that_waits_for_100_continue_is_spared_a_body_that_would_be_ref
 
 
 @pytest.mark.parametrize("breaks", ["with an error", "by an early end"])
-def test_an_answer_that_breaks_half_way_is_cut_and_never_looks_whole(http_server: str, breaks: str) -> None:
+def test_a_response_that_breaks_half_way_is_cut_and_never_looks_whole(http_server: str, breaks: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "big", bytes(LARGE_BYTES))
         rig.node.break_after = 2 * INLINE_BODY_BYTES_MAX
@@ -374,7 +374,9 @@ def test_a_client_that_vanishes_in_its_download_lets_go_of_the_body(http_server:
 # -- when bytes are sent
 
 
-def test_events_are_out_before_the_first_byte_of_any_answer(http_server: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_are_out_before_the_first_byte_of_any_response(
+    http_server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     order: list[str] = []
     transport = asyncio.selector_events._SelectorSocketTransport  # type: ignore[attr-defined]
     real_write = transport.write
@@ -396,7 +398,7 @@ def test_events_are_out_before_the_first_byte_of_any_answer(http_server: str, mo
     assert order == ["flush", "answer"] * 4
 
 
-def test_both_ways_answer_with_the_same_bytes(http_server: str) -> None:
+def test_both_servers_respond_with_the_same_bytes(http_server: str) -> None:
     """Every status line, header and body, except date and request id."""
 
     async def replies(of: str) -> list[tuple[int, dict[str, str], bytes]]:

@@ -112,7 +112,7 @@ def test_a_client_sends_no_faster_than_its_body_is_read(http_server: str) -> Non
 # -- numbers
 
 
-def test_the_connection_that_is_idle_for_longest_makes_room_for_a_new_one(http_server: str) -> None:
+def test_the_connection_that_is_idle_for_longest_is_closed_for_a_new_one(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         async with rig.client() as second, rig.client() as third:
             for one in (client, second, third, second):
@@ -203,7 +203,7 @@ def waiting_for_clients(rig: Rig) -> int:
     return sum(each.exchange.waiting_since_s is not None for each in rig.connections if each.exchange)
 
 
-def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(http_server: str) -> None:
+def test_slow_readers_lose_a_place_to_a_client_with_fewer_requests(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "huge", bytes(64 * 1024 * 1024))
         async with AsyncExitStack() as stack:
@@ -220,7 +220,7 @@ def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(http_server: st
     run(http_server, scenario, HttpLimits(requests_max=3))
 
 
-def test_the_slowest_sender_loses_its_place_to_whoever_has_fewer_requests(http_server: str) -> None:
+def test_the_slowest_sender_loses_its_place_to_a_client_with_fewer_requests(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         async with rig.client("127.0.0.2") as slowest, rig.client("127.0.0.2") as second:
             for number, sender in enumerate((slowest, second)):
@@ -254,7 +254,7 @@ def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(http_se
 # -- memory
 
 
-def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(http_server: str) -> None:
+def test_a_request_is_not_begun_before_its_client_has_read_the_last_response(http_server: str) -> None:
     count, response = 400, bytes(60_000)
     served = 0
 
@@ -281,7 +281,7 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(http_
 
 
 def test_bodies_that_wait_to_be_read_have_one_bound_together(http_server: str) -> None:
-    clients, body_bytes, received_at_once_bytes = 20, 2 * HIGH_BYTES, 256 * 1024
+    clients, body_bytes, read_bytes = 20, 2 * HIGH_BYTES, 256 * 1024
     limits = HttpLimits(unread_bytes_max=HIGH_BYTES)
 
     async def scenario(rig: Rig, client: Client) -> None:
@@ -292,7 +292,7 @@ def test_bodies_that_wait_to_be_read_have_one_bound_together(http_server: str) -
                 sender.send(request_bytes("PUT", f"{BLOBS}{number}", bytes(body_bytes)))
             await until(lambda: len(rig.node.calls) == clients)
             await asyncio.sleep(0.05)
-            assert rig.frontend.unread.bytes < HIGH_BYTES + clients * 1.1 * received_at_once_bytes
+            assert rig.frontend.unread.bytes < HIGH_BYTES + clients * 1.1 * read_bytes
             rig.node.gate.set()
             assert {(await sender.reply()).status for sender in senders} == {201}
         assert rig.frontend.unread.bytes == 0
@@ -308,7 +308,7 @@ def test_a_body_that_nobody_reads_counts_no_longer_when_its_request_is_over(http
         await until(lambda: rig.frontend.unread.bytes > LARGE_BYTES)
         if fate == "closed":
             await client.close()
-        rig.node.failure = DiskFull("no room")
+        rig.node.failure = DiskFull("no space")
         rig.node.gate.set()
         if fate == "refused":
             assert (await client.reply()).status == 507
@@ -322,7 +322,7 @@ def test_a_connection_is_read_again_after_a_full_body_was_refused(http_server: s
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(HIGH_BYTES)))
         await until(lambda: rig.frontend.unread.bytes > HIGH_BYTES)
-        rig.node.failure = DiskFull("no room")
+        rig.node.failure = DiskFull("no space")
         rig.node.gate.set()
         assert (await client.reply()).status == 507
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\n\r\n".encode())

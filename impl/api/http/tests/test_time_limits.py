@@ -64,7 +64,7 @@ def test_a_slow_body_that_keeps_coming_is_read_to_its_end(http_server: str) -> N
     run(http_server, scenario)
 
 
-def test_a_connection_without_requests_is_closed_without_an_answer(http_server: str) -> None:
+def test_a_connection_without_requests_is_closed_without_a_response(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
         await later(rig, 70)
@@ -88,7 +88,7 @@ def test_a_request_that_takes_long_here_is_not_the_clients_fault(http_server: st
     run(http_server, scenario)
 
 
-def test_a_client_that_does_not_read_its_answer_is_cut_off(http_server: str) -> None:
+def test_a_client_that_does_not_read_its_response_is_cut_off(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "a", bytes(64 * 1024 * 1024))
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
@@ -118,7 +118,7 @@ class TricklingTransport:
 
 
 @pytest.mark.parametrize(("bytes_a_second", "is_cut"), [(1, True), (15, True), (20, False)])
-def test_a_client_that_takes_its_answer_bit_by_bit_must_take_enough(
+def test_a_client_that_takes_its_response_bit_by_bit_must_take_enough(
     http_server: str, bytes_a_second: int, is_cut: bool
 ) -> None:
     async def scenario(rig: Rig, client: Client) -> None:

@@ -1,4 +1,4 @@
-// Uploads files with a progress bar each: large ones in parts, and each request again if the cluster asks for patience.
+// Uploads files with a progress bar each: large ones in parts, and each request again if the cluster asks for a retry.
 
 import { $, fill, h, iconButton, toast } from "../dom.js";
 import { counted, size, sum } from "../format.js";

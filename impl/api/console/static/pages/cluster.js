@@ -160,12 +160,12 @@ function move(moving) {
 }
 
 function diskRow({ disk, path, status, size_bytes, free_bytes }) {
-  const room =
+  const usage =
     status === "healthy" ? h("span.hint", `${size(free_bytes)} free of ${size(size_bytes)}`) : badge(status, "bad");
   return h(
     "div",
     { title: path },
-    h("div.spread", `Disk ${disk}`, room),
+    h("div.spread", `Disk ${disk}`, usage),
     meter(`Space used on ${path}`, size_bytes - free_bytes, size_bytes),
   );
 }
