@@ -12,7 +12,7 @@ import mmap
 import re
 from array import array
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Protocol, cast
@@ -136,6 +136,11 @@ class Traces:
 
     def kind_of(self, index: int) -> str:
         return self.kinds[self.kind[index]]
+
+    def of_kinds(self, kinds: Collection[str]) -> list[int]:
+        """The indices of the events of these kinds."""
+        numbers = {number for number in set(self.kind) if self.kinds[number] in kinds}
+        return [index for index, number in enumerate(self.kind) if number in numbers] if numbers else []
 
     def position(self, index: int) -> int:
         """Where an event is among all lines, as they were read."""

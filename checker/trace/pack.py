@@ -37,6 +37,11 @@ Row = list[int]
 """One event's ordinals: its kind's number, its node's, and those of its fields in the manifest's order."""
 
 
+def kind_of(record: Record) -> str:
+    """The kind of a decoded event."""
+    return type(record).__name__
+
+
 @dataclass(slots=True)
 class PackedTrace:
     """One key's behaviour as ordinals. `params` are this trace's constants, by name.

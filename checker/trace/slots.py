@@ -1,7 +1,7 @@
 """The hashes by which sharded systems assign keys to slots. A manifest names the one that its system uses."""
 
 import binascii
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Literal
 
 import xxhash
@@ -19,3 +19,9 @@ HASHES: Final[Mapping[HashName, Callable[[bytes], int]]] = {
 def slot_of(key: str, total: int, hash_name: HashName) -> int:
     """The slot of a key, from 0: the hash of its UTF-8 bytes, modulo `total`."""
     return HASHES[hash_name](key.encode()) % total
+
+
+def in_slots(keys: Iterable[str], slots: Collection[int] | None, total: int, hash_name: HashName) -> list[str]:
+    """The keys in these slots, or all if `slots` is None."""
+    wanted = frozenset(slots or ())
+    return [key for key in keys if slots is None or slot_of(key, total, hash_name) in wanted]

@@ -20,8 +20,8 @@ from tracegen.core.scenario import Scenario
 from tracegen.search.guidance import Guide
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch import events
-from tracegen.systems.amberio.watch.reached import Reached, reached_in
+from tracegen.systems.amberio.watch.check import check_traces
+from tracegen.systems.amberio.watch.reached import Reached
 
 SEEDS = 2000
 MARKS = (10, 20, 50, 100, 200, 300, 500, 750, 1000, 1250, 1500, 2000)
@@ -54,7 +54,7 @@ def run(scenario: Scenario, seed: int, run_paths: RunPaths) -> tuple[frozenset[R
     """What one run reached, and how many operations it had."""
     shutil.rmtree(run_paths.root, ignore_errors=True)
     report = simulate(scenario, seed, run_paths)
-    return reached_in(events.load(run_paths.traces)), report.operations["total"]
+    return check_traces(run_paths.root).reached, report.operations["total"]
 
 
 def measure(guided: bool, seeds: int, first_seed: int) -> Curve:

@@ -15,7 +15,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch import register
+from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -44,4 +44,4 @@ def test_what_hung_on_its_way_to_the_archive_is_not_sent_when_others_rely_on_its
     scenario = replace(scenario, archive=archive, operations=(*puts, *DELETES))
     report = simulate(scenario, seed, RunPaths(tmp_path / "run"))
     assert report.problems == []
-    assert register.check(tmp_path / "run" / "traces") == []
+    assert check_traces(tmp_path / "run").anomalies == []

@@ -13,10 +13,10 @@ import pytest
 
 from checker.history.amberio.model import find_anomalies
 from checker.history.amberio.operations import ObjectOperation, read_operations
+from checker.trace.load import load
 from checker.verdict import Verdict
-from integration.traces.recombination import BIN, ROOT, run_of_processes, run_of_simulator
+from integration.traces.recombination import BIN, MANIFEST, ROOT, run_of_processes, run_of_simulator
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.watch import events
 
 pytestmark = pytest.mark.deep
 
@@ -59,9 +59,9 @@ def test_clients_did_to_versions_what_s3_can_do_to_them(run: Path) -> None:
 
 
 def test_the_traces_tell_of_versions_markers_and_amendments(run: Path) -> None:
-    files = events.load(RunPaths(run).traces)
-    changes = [line for lines in files.values() for line in lines if isinstance(line, events.Claim | events.Propose)]
-    applied = {(each.operation, each.versioned) for each in changes if each.outcome == "applied"}
+    traces = load(run, MANIFEST)
+    changes = map(traces.record, traces.of_kinds({"Claim", "Propose"}))
+    applied = {(each["operation"], each["versioned"]) for each in changes if each["outcome"] == "applied"}
     assert applied >= {("put", True), ("mark", True), ("delete", False), ("amend", False)}
 
 

@@ -18,7 +18,7 @@ from integration.traces.recombination import OF_A_LOST_DISK
 from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch import register
+from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.gate
@@ -145,7 +145,7 @@ def refusals(verdict: Verdict) -> str:
 def test_an_honest_run_with_a_lost_disk_is_accepted_and_has_all_there_is(honest: Path) -> None:
     verdict = verify(honest, Options())
     assert verdict.status == "accepted", refusals(verdict)
-    assert register.check(honest / "traces") == []
+    assert check_traces(honest).anomalies == []
     assert {line["event"] for lines in read(honest).values() for line in lines} >= OF_A_LOST_DISK
 
 
@@ -162,7 +162,9 @@ def test_a_lie_about_a_lost_disk_is_refused(name: str, honest: Path, tmp_path: P
     lie, why = LIES[name]
     run = altered(honest, lie, tmp_path / "run")
     verdict = verify(run, Options())
-    watched = register.check(run / "traces")
+    watched = check_traces(run).anomalies
     assert verdict.status == "refused"
     assert why in refusals(verdict), refusals(verdict)
-    assert watched and any(why in violation.rule or why in ("carries", "causes") for violation in watched), watched
+    assert watched and any(why in violation.explanation or why in ("carries", "causes") for violation in watched), (
+        watched
+    )

@@ -11,7 +11,7 @@ import pytest
 
 from checker.modelcheck.weaken import Corpus
 from checker.modelcheck.weakenings import weakenings
-from checker.tests.support import refusals_of
+from checker.tests.support import event_of, refusals_of
 from checker.tla import tlc
 from checker.verify import Options, verify
 from impl.tests import schema
@@ -19,7 +19,7 @@ from integration.traces.recombination import MANIFEST, write
 from integration.traces.stories import honest_stories
 from integration.traces.tiering_forgeries import tiering_forgeries
 from tracegen.search.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
-from tracegen.systems.amberio.watch import events, register
+from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -37,7 +37,7 @@ def test_honest_stories_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tm
     with_an_archive = {describe(branch) for branch in WITH_AN_ARCHIVE}
     assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
     assert with_an_archive.isdisjoint(verdict.replay.never_taken)
-    assert register.check(run / "traces") == []
+    assert check_traces(run).anomalies == []
 
 
 def test_honest_stories_are_valid_by_the_schema_of_traces(tmp_path: Path) -> None:
@@ -66,5 +66,5 @@ def test_each_forged_story_is_refused_for_one_condition_only(tmp_path: Path) -> 
 def test_each_forged_story_is_refused_at_its_end_by_the_check_in_the_loop(tmp_path: Path) -> None:
     forged = tiering_forgeries()
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
-    refused = {violation.key: violation.event for violation in register.judge(events.load(run / "traces"))}
+    refused = {violation.key: event_of(violation).id for violation in check_traces(run).anomalies}
     assert refused == {each.name: each.behaviour.entries[-1].id for each in forged}

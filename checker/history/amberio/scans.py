@@ -25,7 +25,7 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.history.amberio.traced import lines_of
 from checker.trace.manifest import Scans
-from checker.trace.slots import HASHES, HashName, slot_of
+from checker.trace.slots import HASHES, HashName, in_slots
 from checker.verdict import Anomaly
 
 Stamp = tuple[int, str]
@@ -98,9 +98,8 @@ class _Disk:
         self._rows[path] = _Row(path, stamp, digest, is_marker)
 
     def lose(self, slots: tuple[int, ...] | None, total_slots: int) -> None:
-        for path in list(self._paths):
-            if slots is None or slot_of(path, total_slots, self._hash_name) in slots:
-                self.accept(path, None, is_marker=False)
+        for path in in_slots(self._paths, slots, total_slots, self._hash_name):
+            self.accept(path, None, is_marker=False)
 
     def shown(self, scan: _Line) -> Iterator[_Row]:
         """The rows that the answer must have."""

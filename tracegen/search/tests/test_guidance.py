@@ -7,6 +7,7 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -24,9 +25,9 @@ from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch import events
+from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.findings import look
-from tracegen.systems.amberio.watch.reached import reached, reached_in
+from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 pytestmark = pytest.mark.deep
 
@@ -36,7 +37,7 @@ SEEDS = st.integers(1, 5000)
 # -- what is reached
 
 
-def refused(**changed: object) -> events.Refuse:
+def refused(**changed: object) -> Reached:
     fields: dict[str, object] = {
         "node": "n1",
         "incarnation": 1,
@@ -49,25 +50,26 @@ def refused(**changed: object) -> events.Refuse:
         "was_accepted": (2, "n2"),
         "was_generation": 1,
     }
-    return events.Refuse(**{**fields, **changed})  # type: ignore[arg-type]
+    (reached,) = reached_in([msgspec.defstruct("Refuse", fields)(**fields | changed)])
+    return reached
 
 
 def test_a_tuple_says_action_branch_and_whose_ballots_were_there_before() -> None:
-    assert reached(refused()) == ("Refuse", "accept", "other", "own", "1")
-    assert reached(refused(step="prepare", was_accepted=None, was_generation=0)) == (
+    assert refused() == ("Refuse", "accept", "other", "own", "1")
+    assert refused(step="prepare", was_accepted=None, was_generation=0) == (
         "Refuse",
         "prepare",
         "other",
         "none",
         "0",
     )
-    assert reached(refused(was_generation=7)) == reached(refused(was_generation=9))
+    assert refused(was_generation=7) == refused(was_generation=9)
 
 
 def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(draw(2), 2, run_paths)
-    tuples = reached_in(events.load(run_paths.traces))
+    tuples = check_traces(run_paths.root).reached
     assert look(run_paths, report).reached == tuples
     actions = {each[0] for each in tuples}
     assert {"Prepare", "Promise", "Propose", "Accept", "Acknowledge"} <= actions
@@ -81,7 +83,7 @@ def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) ->
 def test_a_run_with_an_archive_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     simulate(scenarios.find("archive-tombstones"), 1, run_paths)
-    assert coverage.branches_of(reached_in(events.load(run_paths.traces))) >= coverage.WITH_AN_ARCHIVE
+    assert coverage.branches_of(check_traces(run_paths.root).reached) >= coverage.WITH_AN_ARCHIVE
 
 
 def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:

@@ -14,8 +14,9 @@ from typing import Final
 import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.systems.amberio.watch.order import in_slots
+from checker.trace.slots import in_slots
 
+SLOT_HASH: Final = "xxh3_64"
 CONVERGES_S: Final = 30.0
 """On the run's clock: several times the interval at which a node looks for what it has missed."""
 LOOK_AGAIN_S: Final = 0.1
@@ -86,7 +87,7 @@ class Held:
         elif line.event in LETS_GO:
             held[line.path] = NOTHING
         elif line.event == LOSES:
-            for path in in_slots(held, line.slots, line.total_slots):
+            for path in in_slots(held, line.slots, line.total_slots, SLOT_HASH):
                 del held[path]
         elif line.event == ENTERS:
             self._epochs[line.epoch][line.slots] = line
@@ -98,7 +99,7 @@ class Held:
         found = []
         for entered in self._epochs[max(self._epochs, default=0)].values():
             self._replicas |= dict.fromkeys(
-                in_slots(self._replicas, entered.slots, entered.total_slots), entered.source
+                in_slots(self._replicas, entered.slots, entered.total_slots, SLOT_HASH), entered.source
             )
         for path, replicas in sorted(self._replicas.items()):
             holds = {node: self._held[node].get(path, NOTHING) for node in replicas}

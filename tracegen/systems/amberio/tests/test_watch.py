@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from checker.replay.replay import Replay
+from checker.tests.support import event_of
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.load import load
@@ -16,7 +17,7 @@ from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
-from tracegen.systems.amberio.watch import events, register
+from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -40,9 +41,9 @@ def runs(tmp_path_factory: pytest.TempPathFactory, is_small: bool) -> list[RunPa
 
 def test_what_a_cluster_did_is_accepted(runs: list[RunPaths]) -> None:
     for run_paths in runs:
-        assert register.check(run_paths.traces) == []
-        kinds = {type(line) for lines in events.load(run_paths.traces).values() for line in lines}
-        assert kinds >= {events.Claim, events.Propose, events.Promise, events.Accept, events.Read, events.Acknowledge}
+        assert check_traces(run_paths.root).anomalies == []
+        kinds = {each[0] for each in check_traces(run_paths.root).reached}
+        assert kinds >= {"Claim", "Propose", "Promise", "Accept", "Read", "Acknowledge"}
 
 
 def refused_by_tlc(run: Path) -> dict[str, str]:
@@ -80,8 +81,8 @@ def test_what_it_refuses_tlc_refuses_at_the_same_event_and_only_that(runs: list[
             wrong[str(attempt)] = what
             composed.add(str(attempt), lines)
     composed.add("asked twice", asked_twice(honest))
-    traces = composed.write(tmp_path / "run")
-    fast = {violation.key: violation.event for violation in register.check(traces)}
+    composed.write(tmp_path / "run")
+    fast = {violation.key: event_of(violation).id for violation in check_traces(tmp_path / "run").anomalies}
     slow = refused_by_tlc(tmp_path / "run")
     differ = [(what, fast.get(key), slow.get(key)) for key, what in wrong.items() if fast.get(key) != slow.get(key)]
     assert differ == []

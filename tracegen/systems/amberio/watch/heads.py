@@ -1,9 +1,8 @@
-"""Heads as defined in spec/tla/Heads.tla, and the effect of operations on them: Holds, Outcome, Apply. Pure.
+"""Heads as defined in spec/tla/Heads.tla, and the effect of operations on them: Holds, Outcome, Apply. Pure."""
 
-Like the rest of this package, it is written from the spec alone.
-"""
+from typing import Final
 
-from typing import Any, Final
+from checker.trace.pack import Record
 
 RECENT_MAX: Final = 16
 """How many write ids a head remembers: RecentMax in spec/tla/PathTrace.cfg."""
@@ -25,11 +24,11 @@ def vacant(generation: int) -> Head:
     return (generation, True, None, (), (), ()) if generation else NO_HEAD
 
 
-def makes(change: Any) -> bool:
+def makes(change: Record) -> bool:
     return change.operation in ("put", "mark")
 
 
-def names(change: Any) -> bool:
+def names(change: Record) -> bool:
     return change.operation in ("delete", "amend")
 
 
@@ -37,7 +36,7 @@ def _named(head: Head, version_id: int) -> Version | None:
     return next((version for version in head[4] if version[0] == version_id), None)
 
 
-def _holds(change: Any, head: Head) -> bool:
+def _holds(change: Record, head: Head) -> bool:
     if change.condition == "none":
         return True
     if change.condition == "generation_is":
@@ -60,7 +59,7 @@ def _holds(change: Any, head: Head) -> bool:
     return False
 
 
-def outcome_of(change: Any, head: Head) -> str:
+def outcome_of(change: Record, head: Head) -> str:
     if change.operation == "read":
         return "unchanged"
     if change.write_id is not None and change.write_id in head[5]:
@@ -72,7 +71,7 @@ def outcome_of(change: Any, head: Head) -> str:
     return "applied"
 
 
-def apply(change: Any, outcome: str, head: Head) -> Head:
+def apply(change: Record, outcome: str, head: Head) -> Head:
     if outcome != "applied":
         return head
     generation = head[0] + 1
@@ -82,7 +81,7 @@ def apply(change: Any, outcome: str, head: Head) -> Head:
     return generation, deleted, etag, tuple(version[0] for version in versions), versions, recent
 
 
-def _versions_after(change: Any, generation: int, versions: tuple[Version, ...]) -> tuple[Version, ...]:
+def _versions_after(change: Record, generation: int, versions: tuple[Version, ...]) -> tuple[Version, ...]:
     if change.operation == "amend":
         return versions
     if change.operation == "delete":

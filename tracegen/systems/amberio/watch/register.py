@@ -1,99 +1,15 @@
-"""Replays a run's traces through the rules of spec/tla/RegisterTrace.tla, in Python, event by event.
-
-It is written from the spec alone, with the spec's names, and shares no code with the server. Each rule is a conjunct of
-the spec, whose text a violation reports. Further rules are in causes.py, tiering.py (the archive) and lost.py (nodes on
-a new disk). TLC judges a sample of the runs checked here, and everything that is refused; a test compares the two.
-"""
+"""The actions of Register.tla for one path, as RegisterTrace.tla replays them."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Final
 
-from tracegen.systems.amberio.watch import events
-from tracegen.systems.amberio.watch.causes import Begins, Causes
-from tracegen.systems.amberio.watch.epochs import Epochs
-from tracegen.systems.amberio.watch.events import Files
-from tracegen.systems.amberio.watch.grants import Grants
+from checker.trace.pack import Record
 from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, Head, apply, makes, names, outcome_of, vacant
-from tracegen.systems.amberio.watch.lost import Lost
-from tracegen.systems.amberio.watch.order import by_path
-from tracegen.systems.amberio.watch.tiering import Tiering
-
-
-@dataclass(frozen=True, slots=True)
-class Violation:
-    """The first event of a path that breaks a rule. `position` counts the path's events from 1."""
-
-    key: str
-    event: str
-    kind: str
-    rule: str
-    position: int
-
-    def __str__(self) -> str:
-        return f"{self.key}: {self.kind} {self.event} breaks: {self.rule}"
-
-
-def check(traces: Path) -> list[Violation]:
-    """The violations in the traces of one run, by path. Raises HarnessError if the traces cannot be read or ordered."""
-    return judge(events.load(traces))
-
-
-def judge(files: Files) -> list[Violation]:
-    """Like `check`, for traces that are already loaded."""
-    nodes = _nodes(files)
-    found = (_first_violation(path, behaviour, files, nodes) for path, behaviour in sorted(by_path(files).items()))
-    return [violation for violation in found if violation is not None]
-
-
-def _nodes(files: Files) -> tuple[str, ...]:
-    nodes = {name.rpartition(".")[0] for name in files}
-    for lines in files.values():
-        if lines and isinstance(lines[0], events.Start):
-            nodes.update(lines[0].nodes)
-    return tuple(sorted(nodes))
-
-
-def _first_violation(path: str, behaviour: Sequence[Any], files: Files, nodes: Sequence[str]) -> Violation | None:
-    if not any(isinstance(event, events.Claim | events.Prepare | events.Read | events.Enter) for event in behaviour):
-        behaviour = [event for event in behaviour if isinstance(event, events.Event)]  # as in checker/trace/split.py
-    register = Register(*_parameters(behaviour, nodes), nodes)
-    tiering = Tiering(register)
-    grants = Grants()
-    lost = Lost(register, tiering)
-    lost.has_epochs = events.Enter in map(type, behaviour)
-    epochs = Epochs(register, tiering, behaviour) if lost.has_epochs else None
-    replay = register.actions() | tiering.actions() | grants.actions() | lost.actions()
-    replay |= epochs.actions() if epochs else {}
-    causes = Causes(path, files)
-    begins = Begins()
-    for position, event in enumerate(behaviour, start=1):
-        kind = type(event)
-        broken = (
-            causes.broken(event, kind)
-            or begins.broken(event, kind)
-            or grants.broken(event, kind)
-            or (epochs and epochs.broken(event, kind))
-            or replay[kind](event)
-        )
-        if broken:
-            return Violation(path, event.id, kind.__name__, broken, position)
-    return None
-
-
-def _parameters(behaviour: Sequence[Any], nodes: Sequence[str]) -> tuple[tuple[str, ...], str, int]:
-    """The register's replicas, preferred replica and write quorum, from the first event that contains them."""
-    for event in behaviour:
-        if isinstance(event, events.Claim | events.Prepare | events.Read):
-            return event.replicas, event.preferred, event.write_quorum
-    return tuple(nodes), nodes[0], len(nodes) // 2 + 1
-
 
 # -- ballots: (round, node); None is below all others
 
-_NONE: Final[tuple[Any, ...]] = ()
+NO_BALLOT: Final[tuple[Any, ...]] = ()
 """None as a tuple, which sorts below every ballot."""
 
 
@@ -104,11 +20,11 @@ def _is_claiming(ballot: Any) -> bool:
 # -- the register
 
 Reply = tuple[Any, Any, Head]
-Told = tuple[Any, Any, int, int]
+Reported = tuple[Any, Any, int, int]
 """The accepted ballot; or, if there is none, the promised ballot and the last generation. Then the replica's
 epoch."""
-NO_REPLY: Final[Reply] = (_NONE, _NONE, NO_HEAD)
-Action = Callable[[Any], str]
+NO_REPLY: Final[Reply] = (NO_BALLOT, NO_BALLOT, NO_HEAD)
+Action = Callable[[Record], str]
 
 
 class Register:
@@ -123,13 +39,13 @@ class Register:
         self.proposed: dict[Any, tuple[Head, Any]] = {}
         self.unanswered: dict[Any, str] = {}
         self.reply: dict[str, dict[str, Reply]] = {}
-        self.reads: dict[str, dict[str, tuple[Told, ...]]] = {}
+        self.reads: dict[str, dict[str, tuple[Reported, ...]]] = {}
         self.lost: set[str] = set()
-        """the nodes that are not in their first life"""
+        """the nodes that are not in their first disk generation"""
         self.epoch: Counter[str] = Counter()
         """how often all others have discarded what a node had reported"""
         self.met: dict[str, set[str]] = {}
-        """node that has lost its disk and not recovered -> the nodes that have learned of its new life"""
+        """node that has lost its disk and not recovered -> the nodes that have fenced its old disk"""
 
     def regroup(self, replicas: Collection[str], preferred: str, write_quorum: int) -> None:
         """Set the replica set."""
@@ -138,33 +54,33 @@ class Register:
         self.write_quorum = write_quorum
         self.read_quorum = max(len(self.replicas) - write_quorum + 1, min(2, len(self.replicas)))
 
-    def actions(self) -> dict[type, Action]:
+    def actions(self) -> dict[str, Action]:
         return {
-            events.Prepare: self.prepare,
-            events.Promise: self.promise,
-            events.Claim: self.claim,
-            events.Propose: self.propose,
-            events.Accept: self.accept,
-            events.Adopt: self.adopt,
-            events.Collect: self.collect,
-            events.Floor: self.floor,
-            events.Refuse: self.refuse,
-            events.Acknowledge: self.acknowledge,
-            events.Report: self.report,
-            events.Read: self.read,
+            "Prepare": self.prepare,
+            "Promise": self.promise,
+            "Claim": self.claim,
+            "Propose": self.propose,
+            "Accept": self.accept,
+            "Adopt": self.adopt,
+            "Collect": self.collect,
+            "Floor": self.floor,
+            "Refuse": self.refuse,
+            "Acknowledge": self.acknowledge,
+            "Report": self.report,
+            "Read": self.read,
         }
 
     # -- the coordinator
 
-    def prepare(self, event: events.Prepare) -> str:
+    def prepare(self, event: Record) -> str:
         if wrong := self._other_group(event):
             return wrong
-        ballot = event.ballot or _NONE
+        ballot = event.ballot or NO_BALLOT
         if not ballot or ballot[1] != event.node:
             return "Owner(b) = c"
         if _is_claiming(ballot):
             return "~Claiming(b)"
-        if not ballot > self.used.get(event.node, _NONE):
+        if not ballot > self.used.get(event.node, NO_BALLOT):
             return "b > used[c]"
         if ballot in self.proposed:
             return "b \\notin DOMAIN proposed"
@@ -173,7 +89,7 @@ class Register:
         self.used[event.node] = ballot
         return ""
 
-    def propose(self, event: events.Propose) -> str:
+    def propose(self, event: Record) -> str:
         counted = event.counted
         if not counted:
             return "Propose_counted(e) # {}"
@@ -188,8 +104,8 @@ class Register:
         head = apply(event, outcome, found)
         if wrong := _other_result(event, outcome, head):
             return wrong
-        ballot, following = event.ballot or _NONE, event.next or _NONE
-        if not ballot or ballot != self.used.get(event.node, _NONE):
+        ballot, following = event.ballot or NO_BALLOT, event.next or NO_BALLOT
+        if not ballot or ballot != self.used.get(event.node, NO_BALLOT):
             return "b # None /\\ b = used[c]"
         if ballot in self.proposed:
             return "b \\notin DOMAIN proposed"
@@ -208,14 +124,14 @@ class Register:
         self.used[event.node] = max(ballot, following)
         return ""
 
-    def claim(self, event: events.Claim) -> str:
+    def claim(self, event: Record) -> str:
         if wrong := self._other_group(event) or self._other_state(event) or _not_plain(event):
             return wrong
         outcome = outcome_of(event, NO_HEAD)
         head = apply(event, outcome, NO_HEAD)
         if wrong := _other_result(event, outcome, head):
             return wrong
-        node, ballot, following = event.node, event.ballot or _NONE, event.next or _NONE
+        node, ballot, following = event.node, event.ballot or NO_BALLOT, event.next or NO_BALLOT
         if node != self.preferred:
             return "c = group.preferred"
         if not (_is_claiming(ballot) and ballot[1] == node):
@@ -224,7 +140,7 @@ class Register:
             return "disk[c].life = 1"
         if self.state.get(node, NO_REPLY)[0]:
             return "promised[c] = None"
-        highest = max(ballot, self.used.get(node, _NONE))
+        highest = max(ballot, self.used.get(node, NO_BALLOT))
         if following and not (following[1] == node and following > highest):
             return "next = None \\/ (Owner(next) = c /\\ next > Max(b, used[c]))"
         self.proposed.setdefault(ballot, (head, following))
@@ -234,8 +150,8 @@ class Register:
         self.reply.setdefault(node, {})[node] = state
         return ""
 
-    def acknowledge(self, event: events.Acknowledge) -> str:
-        ballot = event.ballot or _NONE
+    def acknowledge(self, event: Record) -> str:
+        ballot = event.ballot or NO_BALLOT
         if ballot not in self.proposed:
             return "b \\in DOMAIN proposed"
         if ballot not in self.unanswered:
@@ -258,10 +174,10 @@ class Register:
         del self.unanswered[ballot]
         return ""
 
-    def read(self, event: events.Read) -> str:
+    def read(self, event: Record) -> str:
         if wrong := self._other_group(event):
             return wrong
-        accepted = event.accepted or _NONE
+        accepted = event.accepted or NO_BALLOT
         if accepted and accepted not in self.proposed:
             return "Read_accepted(e) = None \\/ Read_accepted(e) \\in DOMAIN proposed"
         if event.generation != (self.proposed[accepted][0][0] if accepted else 0):
@@ -281,14 +197,14 @@ class Register:
 
     # -- the acceptor
 
-    def promise(self, event: events.Promise) -> str:
+    def promise(self, event: Record) -> str:
         if wrong := self._other_state(event):
             return wrong
-        node, ballot = event.node, event.ballot or _NONE
+        node, ballot = event.node, event.ballot or NO_BALLOT
         promised, accepted, head = self.state.get(node, NO_REPLY)
         if not self.may_vote(node):
             return "MayVote(r)"
-        if not ballot or (ballot > self.used.get(ballot[1], _NONE) and ballot[1] not in self.lost):
+        if not ballot or (ballot > self.used.get(ballot[1], NO_BALLOT) and ballot[1] not in self.lost):
             return "b <= used[Owner(b)] \\/ disk[Owner(b)].life > 1"
         if not ballot > promised:
             return "b > promised[r]"
@@ -296,14 +212,14 @@ class Register:
         self._replied(node, ballot, state)
         return ""
 
-    def accept(self, event: events.Accept) -> str:
+    def accept(self, event: Record) -> str:
         if wrong := self._other_state(event):
             return wrong
-        node, ballot = event.node, event.ballot or _NONE
+        node, ballot = event.node, event.ballot or NO_BALLOT
         if ballot not in self.proposed:
             return "Accept_ballot(e) \\in DOMAIN proposed"
         head, following = self.proposed[ballot]
-        if (event.next or _NONE) != following:
+        if (event.next or NO_BALLOT) != following:
             return "Accept_next(e) = proposed[..].next"
         if (event.generation, event.deleted, event.etag, event.versions) != head[:EVENT_FIELDS]:
             return f"Accept_generation, _etag, _deleted, _versions(e) = proposed[..].head: {head[:EVENT_FIELDS]}"
@@ -317,20 +233,20 @@ class Register:
         self._replied(node, ballot, state)
         return ""
 
-    def adopt(self, event: events.Adopt) -> str:
+    def adopt(self, event: Record) -> str:
         if wrong := self.not_adoptable(event):
             return wrong
-        node, ballot = event.node, event.ballot or _NONE
+        node, ballot = event.node, event.ballot or NO_BALLOT
         if not self.state.get(node, NO_REPLY)[0] <= ballot:
             return "promised[r] <= b"
         self.state[node] = (ballot, ballot, self.proposed[ballot][0])
         return ""
 
-    def not_adoptable(self, event: events.Adopt | events.Copy) -> str:
+    def not_adoptable(self, event: Record) -> str:
         """The rule that is broken by a head that is taken from another replica, apart from promises; or ""."""
         if wrong := self._other_state(event):
             return wrong
-        node, ballot = event.node, event.ballot or _NONE
+        node, ballot = event.node, event.ballot or NO_BALLOT
         if ballot not in self.proposed:
             return "Adopt_ballot(e) \\in DOMAIN proposed"
         head, _ = self.proposed[ballot]
@@ -340,7 +256,7 @@ class Register:
             return "Adopt_write_id(e) = LastWrite(proposed[..].head)"
         return "" if self.may_vote(node) else "MayVote(r)"
 
-    def collect(self, event: events.Collect) -> str:
+    def collect(self, event: Record) -> str:
         if wrong := self._other_state(event):
             return wrong
         node = event.node
@@ -359,11 +275,11 @@ class Register:
                 return "counted \\subseteq DOMAIN reads[q]"
             if not any(own == accepted or (not own and at_least >= accepted) for own, at_least, *_ in reports[replica]):
                 return "report.accepted = b \\/ (report.accepted = None /\\ report.promised >= b)"
-        self.state[node] = (promised, _NONE, vacant(head[0]))
+        self.state[node] = (promised, NO_BALLOT, vacant(head[0]))
         return ""
 
-    def floor(self, event: events.Floor) -> str:
-        node, ballot = event.node, event.ballot or _NONE
+    def floor(self, event: Record) -> str:
+        node, ballot = event.node, event.ballot or NO_BALLOT
         promised, accepted, head = self.state.get(node, NO_REPLY)
         if not self.may_vote(node):
             return "MayVote(r)"
@@ -375,13 +291,13 @@ class Register:
             return "b >= promised[r]"
         if event.generation < head[0]:
             return "generation >= head[r].generation"
-        self.state[node] = (ballot, _NONE, vacant(event.generation))
+        self.state[node] = (ballot, NO_BALLOT, vacant(event.generation))
         return ""
 
-    def refuse(self, event: events.Refuse) -> str:
+    def refuse(self, event: Record) -> str:
         if wrong := self._other_state(event):
             return wrong
-        ballot, promised = event.ballot or _NONE, self.state.get(event.node, NO_REPLY)[0]
+        ballot, promised = event.ballot or NO_BALLOT, self.state.get(event.node, NO_REPLY)[0]
         if not self.may_vote(event.node):
             return "MayVote(r)"
         if not ballot <= promised:
@@ -390,27 +306,27 @@ class Register:
             return 'step = "accept" => b < promised[r]'
         return ""
 
-    def report(self, event: events.Report) -> str:
+    def report(self, event: Record) -> str:
         if wrong := self._other_state(event):
             return wrong
         node = event.node
         if not self.may_vote(node):
             return "MayVote(r)"
-        self.tell(node, event.read)
+        self.record_report(node, event.read)
         return ""
 
-    def tell(self, node: str, read: str) -> None:
-        """A replica reports its state to a read (Told in the spec)."""
+    def record_report(self, node: str, read: str) -> None:
+        """A replica reports its state to a read."""
         promised, accepted, head = self.state.get(node, NO_REPLY)
         reports = self.reads.setdefault(read, {})
-        report = (accepted, _NONE, 0) if accepted else (_NONE, promised, head[0])
+        report = (accepted, NO_BALLOT, 0) if accepted else (NO_BALLOT, promised, head[0])
         reports[node] = (*reports.get(node, ()), (*report, self.epoch[node]))
 
-    def restart(self, event: events.Restart) -> str:
+    def restart(self, event: Record) -> str:
         promised, accepted, head = self.state.get(event.node, NO_REPLY)
-        if (event.promised or _NONE) != promised:
+        if (event.promised or NO_BALLOT) != promised:
             return f"Restart_promised(e) = promised[..]: {event.promised} is not {promised or None}"
-        if (event.accepted or _NONE) != accepted:
+        if (event.accepted or NO_BALLOT) != accepted:
             return f"Restart_accepted(e) = accepted[..]: {event.accepted} is not {accepted or None}"
         shown = _shown(accepted, head)
         if (event.generation, event.deleted, event.etag, event.versions) != shown[:EVENT_FIELDS]:
@@ -425,11 +341,13 @@ class Register:
         return node in self.replicas and node not in self.met
 
     def fenced_by_all(self, node: str) -> bool:
-        """Have all other nodes dropped what this node told them in its earlier life?"""
+        """Have all other nodes dropped what this node reported in its earlier disk generation?"""
         return self.met[node] == self.nodes - {node}
 
     def _replied(self, node: str, ballot: Any, state: Reply) -> None:
-        if ballot <= self.used.get(ballot[1], _NONE):  # otherwise its coordinator has lost its disk since the request
+        if ballot <= self.used.get(
+            ballot[1], NO_BALLOT
+        ):  # otherwise its coordinator has lost its disk since the request
             self.reply.setdefault(ballot[1], {})[node] = state
 
     def head_of(self, node: str) -> Head:
@@ -438,11 +356,11 @@ class Register:
 
     # -- the earlier state and the group, as an event states them
 
-    def _other_state(self, event: Any) -> str:
+    def _other_state(self, event: Record) -> str:
         promised, accepted, head = self.state.get(event.node, NO_REPLY)
-        if (event.was_promised or _NONE) != promised:
+        if (event.was_promised or NO_BALLOT) != promised:
             return f"was_promised(e) = promised[..]: {event.was_promised} is not {promised or None}"
-        if (event.was_accepted or _NONE) != accepted:
+        if (event.was_accepted or NO_BALLOT) != accepted:
             return f"was_accepted(e) = accepted[..]: {event.was_accepted} is not {accepted or None}"
         if event.was_generation != _shown(accepted, head)[0]:
             return (
@@ -450,7 +368,7 @@ class Register:
             )
         return ""
 
-    def _other_group(self, event: Any) -> str:
+    def _other_group(self, event: Record) -> str:
         if frozenset(event.replicas) != self.replicas:
             return "replicas(e) = group.replicas"
         if event.preferred != self.preferred:
@@ -468,7 +386,7 @@ def _shown(accepted: Any, head: Head) -> Head:
     return head if accepted else NO_HEAD
 
 
-def _not_plain(change: Any) -> str:
+def _not_plain(change: Record) -> str:
     """A request must contain only the fields that its operation and condition use, and every write must have an id."""
     condition = change.condition
     if change.operation == "read" and condition != "none":
@@ -486,7 +404,7 @@ def _not_plain(change: Any) -> str:
     return ""
 
 
-def _other_result(event: Any, outcome: str, head: Head) -> str:
+def _other_result(event: Record, outcome: str, head: Head) -> str:
     if event.outcome != outcome:
         return f"outcome(e) = Outcome(..): {event.outcome} is not {outcome}"
     if (event.generation, event.deleted, event.etag, event.versions) != head[:EVENT_FIELDS]:

@@ -1,18 +1,12 @@
-"""The rules of spec/tla/TieringTrace.tla for nodes and their archive, as part of a path's replay (register.py).
+"""The actions of Tiering.tla for nodes and their archive, as TieringTrace.tla replays them."""
 
-As there, the text of a rule is the spec's conjunct.
-"""
+from typing import NamedTuple
 
-from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol
-
-from tracegen.systems.amberio.watch import events
-from tracegen.systems.amberio.watch.heads import Head
-
-Action = Callable[[Any], str]
+from checker.trace.pack import Record
+from tracegen.systems.amberio.watch.register import Action, Register
 
 
-class Looked(NamedTuple):
+class Probed(NamedTuple):
     """The result of a Probe: the head that was read, the object found in the archive, and what was on record then."""
 
     generation: int
@@ -30,25 +24,15 @@ class Looked(NamedTuple):
         return self.generation if self.deleted else 0
 
 
-NO_PROBE = Looked(0, False, None, False, 0, None, 0)
-
-
-class Heads(Protocol):
-    """The parts of the register that these rules use."""
-
-    proposed: dict[Any, tuple[Head, Any]]
-
-    def restart(self, event: events.Restart) -> str: ...
-    def collect(self, event: events.Collect) -> str: ...
-    def head_of(self, node: str) -> Head: ...
+NO_PROBE = Probed(0, False, None, False, 0, None, 0)
 
 
 class Tiering:
     """The variables of Tiering.tla for one path, and its actions, which return the rule that is broken, or ""."""
 
-    def __init__(self, register: Heads) -> None:
+    def __init__(self, register: Register) -> None:
         self._register = register
-        self.looked: dict[str, Looked] = {}
+        self.looked: dict[str, Probed] = {}
         self.shipping: dict[str, int] = {}
         self.knows: dict[str, int] = {}
         self.record: dict[str, tuple[int, bool]] = {}
@@ -61,21 +45,21 @@ class Tiering:
         for known in (self.looked, self.shipping, self.knows, self.record):
             known.pop(node, None)
 
-    def actions(self) -> dict[type, Action]:
+    def actions(self) -> dict[str, Action]:
         return {
-            events.Restart: self.restart,
-            events.Collect: self.collect,
-            events.Probe: self.look,
-            events.Ship: self.ship,
-            events.Shipped: self.shipped,
-            events.Confirm: self.confirm,
-            events.Finalize: self.finalize,
-            events.Invalidate: self.doubt,
-            events.Evict: self.evict,
-            events.Respond: self.answer,
+            "Restart": self.restart,
+            "Collect": self.collect,
+            "Probe": self.probe,
+            "Ship": self.ship,
+            "Shipped": self.shipped,
+            "Confirm": self.confirm,
+            "Finalize": self.finalize,
+            "Invalidate": self.invalidate,
+            "Evict": self.evict,
+            "Respond": self.respond,
         }
 
-    def restart(self, event: events.Restart) -> str:
+    def restart(self, event: Record) -> str:
         if wrong := self._register.restart(event):
             return wrong
         archived, finalized = self._record(event.node)
@@ -87,7 +71,7 @@ class Tiering:
             known.pop(event.node, None)
         return ""
 
-    def collect(self, event: events.Collect) -> str:
+    def collect(self, event: Record) -> str:
         is_vacant = not self._register.head_of(event.node)[5]
         if wrong := self._other_record(event) or self._register.collect(event):
             return wrong
@@ -108,7 +92,7 @@ class Tiering:
         """The node has lost its record of the archive with the register (LoseRecord)."""
         self.record[node] = (0, False)
 
-    def look(self, event: events.Probe) -> str:
+    def probe(self, event: Record) -> str:
         if event.accepted not in self._register.proposed:
             return "Probe_accepted(e) \\in DOMAIN proposed"
         generation, deleted, etag = self._register.proposed[event.accepted][0][:3]
@@ -125,13 +109,13 @@ class Tiering:
         if event.found_generation and event.found_generation not in self.sent:
             return "found.generation > 0 => found.generation \\in sent"
         found = event.found_present, event.found_generation, event.found_etag
-        looked = Looked(generation, deleted, etag, *found, self._record(event.node)[0])
+        looked = Probed(generation, deleted, etag, *found, self._record(event.node)[0])
         self.looked[event.node] = looked
         self.shipping[event.node] = 0
         self.knows[event.node] = looked.shows
         return ""
 
-    def ship(self, event: events.Ship) -> str:
+    def ship(self, event: Record) -> str:
         looked = self.looked.get(event.node, NO_PROBE)
         shipped_head = event.generation, event.deleted, event.etag, event.found_present, event.found_generation
         if shipped_head != looked[:5]:
@@ -151,7 +135,7 @@ class Tiering:
         del self.looked[event.node]
         return ""
 
-    def shipped(self, event: events.Shipped) -> str:
+    def shipped(self, event: Record) -> str:
         if not event.generation:
             return "generation > 0"
         if event.generation != self.shipping.get(event.node, 0):
@@ -160,7 +144,7 @@ class Tiering:
         self.knows[event.node] = event.generation
         return ""
 
-    def confirm(self, event: events.Confirm) -> str:
+    def confirm(self, event: Record) -> str:
         if wrong := self._other_record(event):
             return wrong
         new, old = (event.generation, event.is_finalized), self._record(event.node)
@@ -177,7 +161,7 @@ class Tiering:
         self.recorded.add(new)
         return ""
 
-    def finalize(self, event: events.Finalize) -> str:
+    def finalize(self, event: Record) -> str:
         if wrong := self._other_record(event):
             return wrong
         archived, finalized = self._record(event.node)
@@ -198,7 +182,7 @@ class Tiering:
         self.recorded.add((archived, True))
         return ""
 
-    def doubt(self, event: events.Invalidate) -> str:
+    def invalidate(self, event: Record) -> str:
         if wrong := self._other_record(event):
             return wrong
         looked = self.looked.get(event.node)
@@ -209,7 +193,7 @@ class Tiering:
         self.record[event.node] = (0, False)
         return ""
 
-    def evict(self, event: events.Evict) -> str:
+    def evict(self, event: Record) -> str:
         if wrong := self._other_record(event):
             return wrong
         generation, _, _, versions, *_ = self._register.head_of(event.node)
@@ -226,13 +210,13 @@ class Tiering:
             return "finalized[n]"
         return "~isUploading" if event.is_uploading else ""
 
-    def answer(self, event: events.Respond) -> str:
+    def respond(self, event: Record) -> str:
         return "" if self.knows.get(event.node, 0) >= event.generation else "knows[n] >= generation"
 
     def _record(self, node: str) -> tuple[int, bool]:
         return self.record.get(node, (0, False))
 
-    def _other_record(self, event: events.Recorded | events.Collect) -> str:
+    def _other_record(self, event: Record) -> str:
         archived, finalized = self._record(event.node)
         if event.was_archived != archived:
             return f"was_archived(e) = archived[..]: {event.was_archived} is not {archived}"

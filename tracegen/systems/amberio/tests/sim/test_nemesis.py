@@ -17,7 +17,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch import register
+from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.gate
@@ -88,7 +88,7 @@ def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: 
     shape, load = ClusterShape(nodes=5, factor=3, min_write_replicas=2, slots=1), replace(LOAD, keys=1, hot_keys=0)
     lost = replace(scenario_of(FaultSpec("disk_lost", at_s=0.8, for_s=0.4, target=node)), cluster=shape, workload=load)
     simulate(lost, 1, RunPaths(tmp_path / "run"))
-    assert register.check(tmp_path / "run" / "traces") == []
+    assert check_traces(tmp_path / "run").anomalies == []
 
 
 def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: Path) -> None:
@@ -96,7 +96,7 @@ def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: 
     fresh = FaultSpec("disk_restored", at_s=1.0, for_s=0.1, target="n2")
     report = simulated(tmp_path / "run", fresh)
     assert len(report.inadequate) == 1 and report.problems == []
-    assert register.check(tmp_path / "run" / "traces") == []
+    assert check_traces(tmp_path / "run").anomalies == []
 
 
 @pytest.mark.parametrize("nemesis", ["kill", "power_cut"])
@@ -231,5 +231,5 @@ def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_pat
     honest, broken = RunPaths(tmp_path / "honest"), RunPaths(tmp_path / "broken")
     simulate(scenario, 1, honest)
     simulate(scenario, 1, broken, mutants=(mutant,))
-    assert register.check(honest.traces) == []
-    assert register.check(broken.traces) != []
+    assert check_traces(honest.root).anomalies == []
+    assert check_traces(broken.root).anomalies != []

@@ -1,64 +1,31 @@
-"""The rules of spec/tla/Healing.tla for nodes that have lost their disk, as part of a path's replay (register.py).
+"""The actions of Healing.tla for nodes that have lost their disk."""
 
-As there, the text of a rule is the spec's conjunct.
-"""
-
-from collections import Counter
-from collections.abc import Callable
-from typing import Any, Final, Protocol
-
-from tracegen.systems.amberio.watch import events
-from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, Head, vacant
-
-Action = Callable[[Any], str]
-_NONE: Final[tuple[Any, ...]] = ()
+from checker.trace.pack import Record
+from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, vacant
+from tracegen.systems.amberio.watch.register import NO_BALLOT, NO_REPLY, Action, Register
+from tracegen.systems.amberio.watch.tiering import Tiering
 
 
-class Register(Protocol):
-    """The parts of the register that these actions read and change."""
-
-    replicas: frozenset[str]
-    write_quorum: int
-    read_quorum: int
-    state: dict[str, tuple[Any, Any, Head]]
-    used: dict[str, Any]
-    reply: dict[str, dict[str, tuple[Any, Any, Head]]]
-    reads: dict[str, dict[str, tuple[tuple[Any, Any, int, int], ...]]]
-    proposed: dict[Any, tuple[Head, Any]]
-    lost: set[str]
-    epoch: Counter[str]
-    met: dict[str, set[str]]
-
-    def may_vote(self, node: str) -> bool: ...
-    def fenced_by_all(self, node: str) -> bool: ...
-    def tell(self, node: str, read: str) -> None: ...
-
-
-class Forgetting(Protocol):
-    def forget_all(self, node: str) -> None: ...
-    def lose_record(self, node: str) -> None: ...
-
-
-class Lost:
+class Healing:
     """The actions of a node on a lost disk. Each returns the rule that is broken, or ""."""
 
-    def __init__(self, register: Register, tiering: Forgetting) -> None:
+    def __init__(self, register: Register, tiering: Tiering, *, has_epochs: bool) -> None:
         self._register = register
         self._tiering = tiering
-        self.has_epochs = False
-        """If so, nodes that are out count as met (epochs.py)."""
+        self.has_epochs = has_epochs
+        """If so, nodes that are out count as having fenced the disk (membership.py)."""
 
-    def actions(self) -> dict[type, Action]:
+    def actions(self) -> dict[str, Action]:
         return {
-            events.Lose: self.lose,
-            events.FenceDisk: self.meet,
-            events.Gather: self.gather,
-            events.Notify: self.tell,
-            events.Rejoin: self.rejoin,
-            events.Back: self.back,
+            "Lose": self.lose,
+            "FenceDisk": self.fence_disk,
+            "Gather": self.gather,
+            "Notify": self.notify,
+            "Rejoin": self.rejoin,
+            "Back": self.back,
         }
 
-    def lose(self, event: events.Lose) -> str:
+    def lose(self, event: Record) -> str:
         register, node = self._register, event.node
         for known in (register.state, register.used, register.reply):
             known.pop(node, None)
@@ -68,7 +35,7 @@ class Lost:
         self._tiering.forget_all(node)
         return ""
 
-    def meet(self, event: events.FenceDisk) -> str:
+    def fence_disk(self, event: Record) -> str:
         register = self._register
         if event.of not in register.met:
             return ""
@@ -78,7 +45,7 @@ class Lost:
         register.reply.get(event.node, {}).pop(event.of, None)
         return ""
 
-    def gather(self, event: events.Gather) -> str:
+    def gather(self, event: Record) -> str:
         register = self._register
         if event.node not in register.met:
             return ""
@@ -92,20 +59,20 @@ class Lost:
         register.epoch[event.node] += 1
         return ""
 
-    def tell(self, event: events.Notify) -> str:
+    def notify(self, event: Record) -> str:
         if self._register.may_vote(event.node) and event.read in self._register.reads:
-            self._register.tell(event.node, event.read)
+            self._register.record_report(event.node, event.read)
         return ""
 
-    def rejoin(self, event: events.Rejoin) -> str:
-        register, node, ballot = self._register, event.node, event.ballot or _NONE
+    def rejoin(self, event: Record) -> str:
+        register, node, ballot = self._register, event.node, event.ballot or NO_BALLOT
         if node not in register.replicas:
             return "r \\in group.replicas"
         if node in register.met and not register.fenced_by_all(node):
             return "disk[r].behind => FencedByAll(r)"
-        if ballot != register.used.get(node, _NONE):
+        if ballot != register.used.get(node, NO_BALLOT):
             return "b = used[r]"
-        if not ballot > register.state.get(node, (_NONE, _NONE, NO_HEAD))[0]:
+        if not ballot > register.state.get(node, NO_REPLY)[0]:
             return "b > promised[r]"
         if ballot in register.proposed:
             return "b \\notin DOMAIN proposed"
@@ -114,13 +81,13 @@ class Lost:
             return "counted \\subseteq group.replicas \\ {r}"
         if len(counted) < self._enough:
             return "Cardinality(counted) >= EnoughOthers"
-        replies = [register.reply.get(node, {}).get(other, (_NONE, _NONE, NO_HEAD)) for other in event.counted]
+        replies = [register.reply.get(node, {}).get(other, NO_REPLY) for other in event.counted]
         if any(promised != ballot for promised, _, _ in replies):
             return "\\A s \\in counted : reply[r][s].promised = b"
         _, found, head = max(replies, key=lambda reply: (reply[1], reply[2][0]))
         holders = sum(accepted == found for _, accepted, _ in replies)
         accepted = found if not found or holders >= register.write_quorum else ballot
-        if (event.accepted or _NONE) != accepted:
+        if (event.accepted or NO_BALLOT) != accepted:
             return f"Rejoin_accepted(e) = TakenOverAt(..): {event.accepted} is not {accepted or None}"
         shown = head if accepted else vacant(head[0])
         fields = (head[0], *(head if accepted else NO_HEAD)[1:EVENT_FIELDS])
@@ -130,12 +97,12 @@ class Lost:
             return "Rejoin_write_id(e) = LastWrite(..)"
         register.state[node] = (ballot, accepted, shown)
         if accepted == ballot:
-            register.proposed[ballot] = (head, _NONE)
+            register.proposed[ballot] = (head, NO_BALLOT)
         register.met.pop(node, None)
         self._tiering.lose_record(node)
         return ""
 
-    def back(self, event: events.Back) -> str:
+    def back(self, event: Record) -> str:
         register, node = self._register, event.node
         if node not in register.met:
             return ""
@@ -154,7 +121,7 @@ class Lost:
             if any(accepted for accepted, *_ in reports):
                 return "\\A report \\in reports : report.accepted = None"
             promised = max(promised for _, promised, *_ in reports)
-            register.state[node] = (promised, _NONE, vacant(max(generation for _, _, generation, _ in reports)))
+            register.state[node] = (promised, NO_BALLOT, vacant(max(generation for _, _, generation, _ in reports)))
         del register.met[node]
         return ""
 
