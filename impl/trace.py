@@ -316,3 +316,25 @@ def _scan_back(text: bytes, disk: int) -> tuple[tuple[int, int] | None, int]:
         if found[3] and int(found[4] or 1) == disk:
             return last, int(found[3])
     return last, 0
+
+
+class SharedTrace:
+    """Events of the log tier or of volumes, each passed as a line to `write`; nothing happens if that is None.
+
+    All nodes append to one file, whose order is real time. So this is for clusters on one machine, and for the
+    simulator. The manifests of LogTiering.tla and Volume.tla describe the events.
+    """
+
+    def __init__(self, write: Callable[[bytes], object] | None = None, node: str = "", **fields: str) -> None:
+        self.is_on = write is not None
+        self._write = write
+        self._fields = {"node": node, **fields}
+
+    def bind(self, **fields: str) -> "SharedTrace":
+        """The same trace, with these fields in every event."""
+        return SharedTrace(self._write, **self._fields, **fields)
+
+    def emit(self, event: str, **fields: object) -> None:
+        """Write an event."""
+        if self._write is not None:
+            self._write(msgspec.json.encode({"event": event, **self._fields, **fields}) + b"\n")

@@ -17,9 +17,9 @@ from ci.bench.cluster import Target
 from ci.bench.load import Load, send_once
 from ci.bench.server import keys, measure
 from impl.model import Applied, Ballot, Head, Register, slot_of
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.sqlite import database
-from impl.storage.sqlite.rows import PUT, Row, row_of
+from impl.storage.sqlite.rows import PUT, SqlRow, row_of
 
 BODY_BYTES = 100
 AT_ONCE = 20_000
@@ -42,7 +42,7 @@ def main() -> None:
 def _objects(home: Path, count: int) -> None:
     """The rows are written directly into the database, as the API would take a quarter of an hour."""
     targets = keys("objects", count)
-    fill(Layout(home / "n1").database, [target[1:] for target in targets])
+    fill(DiskLayout(home / "n1").database, [target[1:] for target in targets])
     with stores.amberio(home, 1, limits="cache_bytes: 100000") as target:  # so that all reads come from SQLite
         time.sleep(count / 200_000)  # until the digests of its slots are counted
         _print_costs(f"{count:,} objects", target, random.sample(targets, min(count, 20_000)))
@@ -103,7 +103,7 @@ def fill(file: Path, paths: list[str]) -> None:
     connection.close()
 
 
-def row(path: str, body: bytes, etag: str) -> Row:
+def row(path: str, body: bytes, etag: str) -> SqlRow:
     """The row of an object that was written once."""
     recent = (Applied(f"write-{path}", 1, etag, len(body), False),)
     head = Head(1, False, etag, len(body), "application/octet-stream", 1_700_000_000_000, body, (), recent)

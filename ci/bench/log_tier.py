@@ -22,18 +22,18 @@ from impl.cluster.clocks import Clocks
 from impl.config.schema import MIB
 from impl.config.tiers import LogSettings
 from impl.environment import RealClock, RealDisk, RealRandom
-from impl.logtier.log.file import SEGMENT_BYTES, Contents, FileLog
-from impl.logtier.log.interface import BLIND, Proposal
+from impl.logtier.log.file import SEGMENT_BYTES, FileLog, LogContents
+from impl.logtier.log.interface import BLIND, AppendRequest
 from impl.logtier.service import LogService
-from impl.logtier.tier import Surroundings
+from impl.logtier.tier import LogEnvironment
 from impl.model import Ballot, Head, Register
 from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
-from impl.storage.log.engine import Engine, Row
+from impl.storage.log.engine import HotEngine, LogRow
 from impl.storage.log.files import RealFiles
-from impl.storage.log.pager import Layout
-from impl.storage.memory import Budget
+from impl.storage.log.pager import PageLayout
+from impl.storage.memory import MemoryQuota
 from integration.support.cluster import running
 from integration.support.logged import Logged
 from integration.support.packages import ROOT
@@ -58,12 +58,12 @@ def key(number: int) -> str:
 class Ours:
     def __init__(self, directory: Path) -> None:
         self._files = RealFiles(directory / "log"), RealFiles(directory / "hot")
-        self._log, self._engine = Contents(self._files[0], SEGMENT_BYTES), Engine(self._files[1], Layout())
+        self._log, self._engine = LogContents(self._files[0], SEGMENT_BYTES), HotEngine(self._files[1], PageLayout())
 
     def write(self, numbers: range, size_bytes: int) -> None:
         values = [os.urandom(size_bytes) for _ in numbers]
-        seqs = self._log.append([Proposal(1, 0, BLIND, value) for value in values], 2**50)
-        self._engine.apply([Row(key(n), seq, 1, value) for n, seq, value in zip(numbers, seqs, values, strict=True)])
+        seqs = self._log.append([AppendRequest(1, 0, BLIND, value) for value in values], 2**50)
+        self._engine.apply([LogRow(key(n), seq, 1, value) for n, seq, value in zip(numbers, seqs, values, strict=True)])
         if self._engine.is_checkpoint_due:
             self._engine.pager.checkpoint()
             self._log.trim(self._log.release(seqs[-1]).lwm)
@@ -84,7 +84,7 @@ class Ours:
 class Sqlite:
     def __init__(self, directory: Path) -> None:
         directory.mkdir(exist_ok=True)
-        self._engine = engines.open_engine("sqlite", directory, engines.Opening(RealDisk(), Budget(0)))
+        self._engine = engines.open_engine("sqlite", directory, engines.EngineOptions(RealDisk(), MemoryQuota(0)))
 
     def write(self, numbers: range, size_bytes: int) -> None:
         heads = (Head(1, False, "etag", size_bytes, "", 0, os.urandom(size_bytes), (), ()) for _ in numbers)
@@ -150,7 +150,7 @@ async def shipping(root: Path) -> None:
     archive, log = await open_directory(root, clock, random), FileLog(RealFiles(root.with_name("log")), clock)
 
     def node(name: str) -> LogService:
-        around = Surroundings(log, archive, "", RealFiles(root.with_name(name)), clock, random)
+        around = LogEnvironment(log, archive, "", RealFiles(root.with_name(name)), clock, random)
         return LogService(
             name, LogSettings(trim_after_s=0.0, ship_every_s=0.0), around, 2**40, Clocks(around.clock, ()).quorum_time
         )

@@ -21,9 +21,9 @@ from botocore.config import Config
 
 from ci.bench import cluster
 from impl.model import Applied, Ballot, Head, Register, slot_of
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.sqlite import database
-from impl.storage.sqlite.rows import PUT, Row, row_of
+from impl.storage.sqlite.rows import PUT, SqlRow, row_of
 
 DELETED: Final = 120_000
 LIVE: Final = 7
@@ -50,7 +50,7 @@ def main() -> None:
                 for key in _live():
                     s3.put_object(Bucket=bucket, Key=key, Body=b"x")
         for node in NODES:
-            _fill(Layout(root / node).database)
+            _fill(DiskLayout(root / node).database)
         commands = [
             [sys.executable, "-m", "impl.server", "--config", str(root / "config.yaml"), "--node", node]
             for node in NODES
@@ -141,14 +141,14 @@ def _fill(file: Path) -> None:
     connection.close()
 
 
-def _rows() -> Iterator[list[Row]]:
+def _rows() -> Iterator[list[SqlRow]]:
     for first in range(0, DELETED, AT_ONCE):
         numbers = range(first, first + AT_ONCE)
         yield [_row(f"{QUEUE}/{_key(number)}", is_deleted=False) for number in numbers]
         yield [_row(f"{UPGRADED}/{_key(number)}", is_deleted=True) for number in numbers]
 
 
-def _row(path: str, *, is_deleted: bool) -> Row:
+def _row(path: str, *, is_deleted: bool) -> SqlRow:
     recent = (Applied(f"write-{path}", 1, None if is_deleted else "e", 0, is_deleted),)
     now_ms = int(time.time() * 1000)
     head = Head(

@@ -16,9 +16,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from impl.services.volumes.log.objects import EMPTY, Objects
-from impl.services.volumes.log.runs import Run
-from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.log.objects import EMPTY, VolumeObjects
+from impl.services.volumes.log.runs import BlockRun
+from impl.services.volumes.log.tree import ExtentMap
 from impl.services.volumes.tests.rig import Rig
 from integration.block import guest
 from integration.block.nodes import MIB, BlockNodes, run
@@ -113,10 +113,10 @@ async def map_size(run_bytes: int, sample_bytes: int) -> None:
     rig = Rig(cache_bytes=1 << 40)
     home, backing = (await rig.operations.create("v", 1 << 40)).home, rig.catalog.backing
     ids = {start: backing.new_id() for start in range(0, sample_bytes, run_bytes)}
-    runs = [Run(at, at + run_bytes, b"", f"{home.journal}.1.{MIB}.{ids[at]}", 0, hash(ids[at])) for at in ids]
-    root = await Tree(Objects(Rig(rig.registers).catalog.backing, home)).fold(EMPTY, runs, 1)
+    runs = [BlockRun(at, at + run_bytes, b"", f"{home.journal}.1.{MIB}.{ids[at]}", 0, hash(ids[at])) for at in ids]
+    root = await ExtentMap(VolumeObjects(Rig(rig.registers).catalog.backing, home)).fold(EMPTY, runs, 1)
     tracemalloc.start()
-    await Tree(Objects(backing, home)).runs(root, 0, sample_bytes)
+    await ExtentMap(VolumeObjects(backing, home)).runs(root, 0, sample_bytes)
     sizes = sum(len(value.body) for value in rig.registers.values()), tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
     stored, cached = (size * MIB // sample_bytes for size in sizes)

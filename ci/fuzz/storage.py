@@ -10,10 +10,10 @@ from typing import Final
 
 from impl.errors import Damaged, InvalidArgument
 from impl.model import PATH_BYTES_MAX, Ballot, Head, Register
-from impl.storage.engine import Batch, CorruptRows, Engine, Put, Scan
-from impl.storage.engines import Opening, open_engine
+from impl.storage.engine import Batch, CorruptRows, DiskScan, Engine, Put
+from impl.storage.engines import EngineOptions, open_engine
 from impl.storage.listing import SCAN_BYTES_MAX
-from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 
 STEPS_MAX: Final = 12
@@ -31,8 +31,8 @@ def run(fuzzed: bytes) -> None:
     `Ppath<tab>body` puts, `Dpath` removes, `Lprefix` lists, and anything else restarts.
     """
     harm, *steps = fuzzed.split(b"\n")
-    budget = Budget(1 << 30)
-    opening = Opening(MemoryDisk(budget), budget)
+    budget = MemoryQuota(1 << 30)
+    opening = EngineOptions(MemoryDisk(budget), budget)
     files, sqlite, model = open_engine("files", _DIRECTORY, opening), _sqlite(), dict[str, Register]()
     try:
         for number, step in enumerate(steps[:STEPS_MAX], start=1):
@@ -55,7 +55,7 @@ def run(fuzzed: bytes) -> None:
     _harm(harm, opening, model)
 
 
-def _harm(harm: bytes, opening: Opening, model: dict[str, Register]) -> None:
+def _harm(harm: bytes, opening: EngineOptions, model: dict[str, Register]) -> None:
     disk = opening.disk
     open_engine("files", _DIRECTORY, opening)  # the journal's last commit could vanish unnoticed: marks are for that
     which, at = harm.ljust(2, b"\0")[:2]
@@ -77,7 +77,9 @@ def _compare(model: dict[str, Register], prefix: str, *engines: Engine) -> None:
     for engine in engines:
         assert engine.read_all(list(model)) == model
         for with_heads in (True, False):
-            rows, _ = engine.scan(Scan(prefix, None, STEPS_MAX + 1, False, False, with_heads, SCAN_BYTES_MAX, False))
+            rows, _ = engine.scan(
+                DiskScan(prefix, None, STEPS_MAX + 1, False, False, with_heads, SCAN_BYTES_MAX, False)
+            )
             assert [path for path, _ in rows.registers] == wanted
 
 

@@ -13,12 +13,11 @@ from typing import Final, TypeVar
 
 import structlog
 
-from impl.archive.bucket import Condition, Label, UploadedPart
 from impl.archive.failures import of_directory
-from impl.archive.interface import Archived, Page
+from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel, UploadedPart
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
-from impl.archive.tree import About, Part, Tree
+from impl.archive.retries import ArchiveLimits
+from impl.archive.tree import ArchiveTree, ObjectMetadata, PartFile
 from impl.environment import Clock, Disk, Random, RealDisk
 from impl.errors import ArchiveUnavailable, NotInArchive
 
@@ -32,7 +31,7 @@ async def open_directory(
     root: Path,
     clock: Clock,
     random: Random,
-    limits: Limits | None = None,
+    limits: ArchiveLimits | None = None,
     disk: Disk | None = None,
     was_there: bool = False,
 ) -> RemoteArchive:
@@ -41,7 +40,7 @@ async def open_directory(
     A directory that is missing, full or broken is no error here: every request tries it again.
     """
     threads = ThreadPoolExecutor(THREADS, "archive")
-    tree = Tree(root, disk or RealDisk(), random, was_there)
+    tree = ArchiveTree(root, disk or RealDisk(), random, was_there)
     try:
         await asyncio.get_running_loop().run_in_executor(threads, tree.open)
     except (OSError, ArchiveUnavailable) as error:
@@ -49,35 +48,37 @@ async def open_directory(
     except BaseException:
         threads.shutdown(wait=False)
         raise
-    return RemoteArchive(DirectoryBucket(tree, threads, clock), limits or Limits(), clock, random)
+    return RemoteArchive(DirectoryBucket(tree, threads, clock), limits or ArchiveLimits(), clock, random)
 
 
 class DirectoryBucket:
-    """See `bucket.Bucket`. Multipart uploads do not survive the process."""
+    """See `ArchiveBucket`. Multipart uploads do not survive the process."""
 
-    def __init__(self, tree: Tree, threads: ThreadPoolExecutor, clock: Clock) -> None:
+    def __init__(self, tree: ArchiveTree, threads: ThreadPoolExecutor, clock: Clock) -> None:
         self._tree = tree
         self._threads = threads
         self._clock = clock
-        self._uploads: dict[str, tuple[Label, dict[int, Part]]] = {}
+        self._uploads: dict[str, tuple[ObjectLabel, dict[int, PartFile]]] = {}
 
-    async def put_object(self, key: str, body: bytes, sha256: str, label: Label, condition: Condition) -> str:
+    async def put_object(
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
         await self._run(partial(self._put, key, body, sha256, label, condition), key)
         return sha256
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         return await self._run(partial(self._tree.read, key, start, stop, if_match), key)
 
-    async def head_object(self, key: str) -> Archived:
+    async def head_object(self, key: str) -> ArchivedObject:
         return (await self._run(partial(self._tree.about, key), key)).archived()
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         return await self._run(partial(self._tree.page, prefix, after, limit), prefix)
 
-    async def create_upload(self, key: str, label: Label) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         upload = self._tree.new_token()
         self._uploads[upload] = (label, {})
         return upload
@@ -91,7 +92,9 @@ class DirectoryBucket:
             await self._run(partial(self._tree.drop, key, (replaced,)), key)
         return UploadedPart(number, part.token, sha256)
 
-    async def complete_upload(self, key: str, upload: str, parts: Sequence[UploadedPart], condition: Condition) -> str:
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
         label, kept = self._of(upload)
         digests = hashlib.sha256("".join(part.sha256 for part in parts).encode()).hexdigest()
         about = self._about(key, f"{digests}-{len(parts)}", label, tuple(kept[part.number] for part in parts))
@@ -107,16 +110,16 @@ class DirectoryBucket:
         await asyncio.to_thread(self._threads.shutdown)
         self._tree.close()
 
-    def _of(self, upload: str) -> tuple[Label, dict[int, Part]]:
+    def _of(self, upload: str) -> tuple[ObjectLabel, dict[int, PartFile]]:
         if upload not in self._uploads:
             raise NotInArchive(f"there is no upload {upload}")
         return self._uploads[upload]
 
-    def _about(self, key: str, etag: str, label: Label, parts: tuple[Part, ...]) -> About:
+    def _about(self, key: str, etag: str, label: ObjectLabel, parts: tuple[PartFile, ...]) -> ObjectMetadata:
         now_ms = self._clock.now_ms()
-        return About(key, etag, now_ms, label.content_type, dict(label.metadata), parts, dict(label.headers))
+        return ObjectMetadata(key, etag, now_ms, label.content_type, dict(label.metadata), parts, dict(label.headers))
 
-    def _put(self, key: str, body: bytes, sha256: str, label: Label, condition: Condition) -> None:
+    def _put(self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition) -> None:
         part = self._tree.keep(key, body, sha256)
         try:
             self._tree.commit(self._about(key, sha256, label, (part,)), condition)

@@ -9,7 +9,7 @@ them.
 """
 
 import re
-from collections.abc import AsyncIterable, AsyncIterator, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from email.utils import format_datetime, parsedate_to_datetime
 from typing import Final, Protocol
@@ -40,7 +40,7 @@ _VALUE: Final = re.compile(r"(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?")
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
 
-class Listed(msgspec.Struct, frozen=True):
+class ArchiveEntry(msgspec.Struct, frozen=True):
     """An object in a list. `etag` is opaque and without quotes; the same bytes may have the same etag again.
 
     `modified_at_ms` is from the archive's clock; some archives only have whole seconds.
@@ -52,14 +52,14 @@ class Listed(msgspec.Struct, frozen=True):
     modified_at_ms: int
 
 
-class Page(msgspec.Struct, frozen=True):
+class ArchivePage(msgspec.Struct, frozen=True):
     """Objects in the byte order of their keys. `next_token` fetches the next page; None on the last one."""
 
-    objects: tuple[Listed, ...]
+    objects: tuple[ArchiveEntry, ...]
     next_token: str | None
 
 
-class Archived(msgspec.Struct, frozen=True):
+class ArchivedObject(msgspec.Struct, frozen=True):
     """What an archive knows about an object besides its bytes.
 
     `sha256` is the lower-case hex digest of the whole body. It is None for objects that others wrote, and for large
@@ -86,7 +86,7 @@ class Fetched:
     verified once the iteration has ended.
     """
 
-    about: Archived
+    about: ArchivedObject
     start: int
     stop: int
     chunks: AsyncIterator[bytes]
@@ -141,7 +141,7 @@ class Archive(Protocol):
         """
         ...
 
-    async def head(self, key: str) -> Archived:
+    async def head(self, key: str) -> ArchivedObject:
         """What is known of an object besides its bytes; raises NotInArchive."""
         ...
 
@@ -149,7 +149,7 @@ class Archive(Protocol):
         """Delete an object, or do nothing if there is none; with `if_match` raises ArchiveChanged then too."""
         ...
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> Page:
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
         """A page of the objects whose keys begin with `prefix`; the first, or that at the `next_token` of another.
 
         Tokens do not expire: a list may be resumed after a restart. Objects written during a list may or may not be in
@@ -229,3 +229,81 @@ def check_page(token: str | None, limit: int) -> None:
         raise InvalidArgument(f"a page of {limit} objects; 1 to {PAGE_MAX} are allowed")
     if token is not None:
         check_key(token)
+
+
+class ObjectLabel(msgspec.Struct, frozen=True):
+    """An object's content type, metadata and headers."""
+
+    content_type: str
+    metadata: Mapping[str, str]
+    headers: Mapping[str, str] = NO_METADATA
+    """Names are from `interface.HEADERS`."""
+
+
+class ArchiveCondition(msgspec.Struct, frozen=True):
+    """The precondition of a write: an object with this etag, no object, or none at all."""
+
+    if_match: str | None = None
+    if_absent: bool = False
+
+
+ALWAYS: Final = ArchiveCondition()
+
+
+class UploadedPart(msgspec.Struct, frozen=True):
+    """An uploaded part. Numbers start at 1; `sha256` is lower-case hex."""
+
+    number: int
+    etag: str
+    sha256: str
+
+
+class ArchiveBucket(Protocol):
+    """The S3 requests on which `remote.py` builds an `Archive`: each method sends one request, once.
+
+    Failures are ArchiveUnavailable (no response, or the bucket failed; a write may have happened), ArchiveThrottled,
+    NotInArchive, ArchiveChanged, ArchiveCorrupted, ArchiveRefused. Metadata is as stored, so it includes the digest.
+    """
+
+    async def put_object(
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
+        """Return the new object's etag. Raises ArchiveChanged if the condition does not hold."""
+        ...
+
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+        """Return exactly the bytes from `start` to `stop` (exclusive), or to the end of the object if that comes first.
+
+        An empty object has an empty range at 0. Any other `start` at or beyond the end raises RangeNotSatisfiable.
+        """
+        ...
+
+    async def head_object(self, key: str) -> ArchivedObject: ...
+
+    async def delete_object(self, key: str, if_match: str | None) -> None:
+        """Deleting a missing object does nothing, but raises ArchiveChanged if there is a condition."""
+        ...
+
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+        """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
+        ...
+
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+        """Start a multipart upload and return its id."""
+        ...
+
+    async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
+        """Raises NotInArchive if the upload no longer exists."""
+        ...
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
+        """Assemble the object from its parts and return its etag. Raises NotInArchive if the upload is gone."""
+        ...
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        """Discard an upload and its parts; does nothing if there is none."""
+        ...
+
+    async def close(self) -> None: ...

@@ -4,6 +4,9 @@ An object has the content type, headers and user metadata of its head, as every 
 ours: the head's generation, the trace event that shipped it (and of which node), the cluster it belongs to, its etag in
 Amberio, and its ACL and tags, if it has any. These are not the archive's own ACL and tags: nodes may lack the right to
 set those, and nobody should be able to read an object directly in the archive because of its ACL here.
+
+An encrypted object is its ciphertext followed by its envelope, so the archive and the master keys are all that a new
+cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
 """
 
 import binascii
@@ -14,12 +17,60 @@ from email.header import decode_header
 from typing import Final
 from urllib.parse import quote, unquote
 
-from impl.archive import encrypted
-from impl.archive.bucket import Label
-from impl.archive.interface import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
+import msgspec
+
+from impl.archive.interface import (
+    CONTENT_TYPE,
+    HEADERS,
+    Archive,
+    ArchivedObject,
+    ObjectLabel,
+    check_headers,
+    check_metadata,
+)
 from impl.errors import InvalidArgument
-from impl.model import STATE_START, Attributes, Head
+from impl.model import ARCHIVED_ETAG, ENVELOPE, STATE_START, STORED_BYTES, Attributes, Head
 from impl.protocol.tiering import Seen, write_of
+
+ENCRYPTED: Final = "amberio-encrypted"
+"""The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
+ENVELOPE_BYTES_MAX: Final = 512 * 1024
+_LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
+
+
+class Imported(msgspec.Struct, frozen=True):
+    """An archived object as clients will see it, and the attributes that are needed to decrypt it."""
+
+    etag: str
+    size_bytes: int
+    attributes: Attributes = ()
+
+
+def trailer(head: Head) -> bytes:
+    """What follows the body in the archive; nothing if it is not encrypted."""
+    return dict(head.attributes).get(ENVELOPE, "").encode()
+
+
+def encryption_metadata(head: Head) -> dict[str, str]:
+    """The metadata that marks an object as encrypted, if it is."""
+    return {ENCRYPTED: f"{head.size_bytes} {head.stored_bytes} {head.etag}"} if trailer(head) else {}
+
+
+async def imported(archive: Archive, key: str, about: ArchivedObject) -> Imported:
+    """Describe an object, encrypted or not, for its import. Raises what the archive does.
+
+    One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext.
+    """
+    if ENCRYPTED not in about.metadata:
+        return Imported(about.etag, about.size_bytes)
+    label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
+    if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
+        return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
+    fetched = await archive.get(key, int(label["stored"]), about.size_bytes, if_match=about.etag)
+    envelope = b"".join([chunk async for chunk in fetched.chunks]).decode(errors="replace")
+    attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ARCHIVED_ETAG, about.etag))
+    return Imported(label["etag"], int(label["size"]), attributes)
+
 
 CLUSTER: Final = "amberio-cluster"
 GENERATION: Final = "amberio-generation"
@@ -37,21 +88,21 @@ RIGHTS: Final = {
     "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
-OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, WRITE, encrypted.LABEL, *KEPT, *RIGHTS))
+OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, WRITE, ENCRYPTED, *KEPT, *RIGHTS))
 USER: Final = "x-amz-meta-"
 """The prefix of attributes that are user metadata, as in S3's headers."""
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
-def label(head: Head, cluster_id: str, ship: str) -> Label:
+def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
     """The label of the archived object that holds this head's body.
 
     Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an archive's limits is dropped: user
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    metadata |= {WRITE: write_of(head), **encrypted.metadata(head)}
+    metadata |= {WRITE: write_of(head), **encryption_metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, (name, form) in RIGHTS.items():
@@ -69,10 +120,10 @@ def label(head: Head, cluster_id: str, ship: str) -> Label:
     for name, value in head.attributes:
         if name.startswith(USER) and name.removeprefix(USER) not in OURS:
             _add(metadata, name.removeprefix(USER), _encoded(value))
-    return Label(_content_type(head.content_type), metadata, headers)
+    return ObjectLabel(_content_type(head.content_type), metadata, headers)
 
 
-def seen(about: Archived, cluster_id: str) -> Seen:
+def seen(about: ArchivedObject, cluster_id: str) -> Seen:
     """Convert an archived object for the protocol. Objects shipped by another cluster count as foreign."""
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
@@ -82,7 +133,7 @@ def seen(about: Archived, cluster_id: str) -> Seen:
     return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write)
 
 
-def attributes(about: Archived) -> Attributes:
+def attributes(about: ArchivedObject) -> Attributes:
     """The attributes of an object that is imported from the archive."""
     headers = dict(about.headers)
     for kept_as, name in KEPT.items():

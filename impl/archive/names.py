@@ -17,7 +17,7 @@ from urllib.parse import quote, unquote_to_bytes
 PIECE_BYTES: Final = 64
 
 
-class Kind(enum.StrEnum):
+class Suffix(enum.StrEnum):
     """The suffix of a name."""
 
     ABOUT = "=m"
@@ -25,10 +25,10 @@ class Kind(enum.StrEnum):
     DIRECTORY = "=d"
 
 
-MARKS: Final = frozenset(Kind)
+SUFFIXES: Final = frozenset(Suffix)
 
 
-class Child(NamedTuple):
+class DirectoryEntry(NamedTuple):
     """One entry of a directory in key order: an object's key, or directories whose keys share a prefix.
 
     The keys of two directories (name, prefix) may interleave, and then they are one child: one continues a long piece,
@@ -45,31 +45,31 @@ def place(key: str) -> tuple[tuple[str, ...], str]:
     *above, last = key.encode().split(b"/")
     for between in above:
         end = _go_on(between, directories)
-        directories.append(end + Kind.DIRECTORY)
+        directories.append(end + Suffix.DIRECTORY)
     stem = _go_on(last, directories)
     return tuple(directories), stem
 
 
-def children(names: Iterable[str], beginning: bytes) -> Sequence[Child]:
+def children(names: Iterable[str], beginning: bytes) -> Sequence[DirectoryEntry]:
     """The children of a directory with these names, in key order; all keys in it begin with `beginning`."""
-    found: dict[bytes, dict[Kind, str]] = {}
+    found: dict[bytes, dict[Suffix, str]] = {}
     for name in names:
         encoded, _, mark = name.rpartition("=")
-        if f"={mark}" in MARKS:
-            found.setdefault(unquote_to_bytes(encoded), {})[Kind(f"={mark}")] = name
-    ordered: list[tuple[bytes, bool, Child]] = []
+        if f"={mark}" in SUFFIXES:
+            found.setdefault(unquote_to_bytes(encoded), {})[Suffix(f"={mark}")] = name
+    ordered: list[tuple[bytes, bool, DirectoryEntry]] = []
     for piece, kinds in found.items():
         key = beginning + piece
-        if Kind.ABOUT in kinds:
-            ordered.append((key, False, Child(key, ())))
+        if Suffix.ABOUT in kinds:
+            ordered.append((key, False, DirectoryEntry(key, ())))
         below = tuple(
-            (kinds[kind], key + (b"/" if kind is Kind.DIRECTORY else b""))
-            for kind in (Kind.GOES_ON, Kind.DIRECTORY)
+            (kinds[kind], key + (b"/" if kind is Suffix.DIRECTORY else b""))
+            for kind in (Suffix.GOES_ON, Suffix.DIRECTORY)
             if kind in kinds
         )
         if below:
             # all keys in either directory sort after every key that is not longer than this
-            ordered.append((below[0][1], True, Child(below[0][1], below)))
+            ordered.append((below[0][1], True, DirectoryEntry(below[0][1], below)))
     ordered.sort()
     return [child for _, _, child in ordered]
 
@@ -77,7 +77,7 @@ def children(names: Iterable[str], beginning: bytes) -> Sequence[Child]:
 def is_left(name: str, stem: str, token: str | None) -> bool:
     """Whether a writer of the object may have left this file behind: an unfinished write, or this token's part."""
     part = f"{stem}=b.{token}"
-    return name == part or (name.startswith((f"{stem}{Kind.ABOUT}.", f"{part}.")) and name.endswith(".tmp"))
+    return name == part or (name.startswith((f"{stem}{Suffix.ABOUT}.", f"{part}.")) and name.endswith(".tmp"))
 
 
 def may_have(beginning: bytes, prefix: bytes, after: bytes | None) -> bool:
@@ -93,6 +93,6 @@ def is_wanted(key: bytes, prefix: bytes, after: bytes | None) -> bool:
 
 def _go_on(piece: bytes, directories: list[str]) -> str:
     while len(piece) > PIECE_BYTES:
-        directories.append(quote(piece[:PIECE_BYTES], safe="") + Kind.GOES_ON)
+        directories.append(quote(piece[:PIECE_BYTES], safe="") + Suffix.GOES_ON)
         piece = piece[PIECE_BYTES:]
     return quote(piece, safe="")

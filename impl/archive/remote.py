@@ -15,16 +15,20 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.archive.bucket import ALWAYS, Bucket, Condition, Label, UploadedPart
 from impl.archive.interface import (
+    ALWAYS,
     CONTENT_TYPE,
     DIGEST_NAME,
     NO_METADATA,
     PAGE_MAX,
-    Archived,
+    ArchiveBucket,
+    ArchiveCondition,
+    ArchivedObject,
+    ArchivePage,
     Body,
     Fetched,
-    Page,
+    ObjectLabel,
+    UploadedPart,
     check_digest,
     check_headers,
     check_key,
@@ -32,9 +36,8 @@ from impl.archive.interface import (
     check_page,
     check_range,
 )
-from impl.archive.metrics import ArchiveMetrics
-from impl.archive.requests import InDoubt, Requests
-from impl.archive.retries import Limits
+from impl.archive.requests import ArchiveRequests, InDoubt
+from impl.archive.retries import ArchiveLimits
 from impl.environment import Clock, Random
 from impl.errors import (
     ArchiveChanged,
@@ -56,15 +59,13 @@ log = structlog.get_logger(__name__)
 
 
 class RemoteArchive:
-    """See `interface.Archive`. Each chunk of a body is read by one request, of at most `Limits.part_bytes`."""
+    """See `interface.Archive`. Each chunk of a body is read by one request, of at most `ArchiveLimits.part_bytes`."""
 
-    def __init__(
-        self, bucket: Bucket, limits: Limits, clock: Clock, random: Random, metrics: ArchiveMetrics | None = None
-    ) -> None:
-        self.metrics = metrics or ArchiveMetrics()
+    def __init__(self, bucket: ArchiveBucket, limits: ArchiveLimits, clock: Clock, random: Random) -> None:
         self._bucket = bucket
         self._limits = limits
-        self._requests = Requests(limits, clock, random, self.metrics)
+        self._requests = ArchiveRequests(limits, clock, random)
+        self.metrics = self._requests.metrics
         self._threads = ThreadPoolExecutor(1, "archive-digests")
         self._aborts: set[asyncio.Task[None]] = set()
 
@@ -87,8 +88,8 @@ class RemoteArchive:
         check_digest(sha256)
         if if_match is not None and if_absent:
             raise InvalidArgument("an object cannot both have an etag and be absent; give one condition")
-        label = Label(content_type, metadata, headers)
-        condition = Condition(if_match, if_absent)
+        label = ObjectLabel(content_type, metadata, headers)
+        condition = ArchiveCondition(if_match, if_absent)
         reading = _Reading(key, sha256, size_bytes)
         part_bytes = max(self._limits.part_bytes, -(-(size_bytes or 0) // PARTS_MAX))
         async with aclosing(cut(body, part_bytes)) as parts:
@@ -109,7 +110,7 @@ class RemoteArchive:
         end = about.size_bytes if stop is None else min(stop, about.size_bytes)
         return Fetched(about, start, end, self._pieces(about, start, end, piece))
 
-    async def head(self, key: str) -> Archived:
+    async def head(self, key: str) -> ArchivedObject:
         check_key(key)
         return _with_digest(await self._requests.ask("head_object", partial(self._bucket.head_object, key)))
 
@@ -117,7 +118,7 @@ class RemoteArchive:
         check_key(key)
         await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> Page:
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
         check_page(token, limit)
         return await self._requests.ask("list_objects", partial(self._bucket.list_objects, prefix, token, limit))
 
@@ -130,7 +131,9 @@ class RemoteArchive:
 
     # -- writing
 
-    async def _put_object(self, key: str, body: bytes, digest: str, label: Label, condition: Condition) -> str:
+    async def _put_object(
+        self, key: str, body: bytes, digest: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
         put = partial(self._bucket.put_object, key, body, digest, _labelled(label, digest), condition)
         etag = await self._requests.ask("put_object", put)
         self.metrics.sent_bytes += len(body)
@@ -143,8 +146,8 @@ class RemoteArchive:
         digest: str,
         rest: AsyncIterator[tuple[bytes, bool]],
         reading: "_Reading",
-        label: Label,
-        condition: Condition,
+        label: ObjectLabel,
+        condition: ArchiveCondition,
     ) -> str:
         if reading.sha256 is not None:
             label = _labelled(label, reading.sha256)
@@ -182,8 +185,8 @@ class RemoteArchive:
         key: str,
         upload: str,
         parts: Sequence[UploadedPart],
-        condition: Condition,
-        label: Label,
+        condition: ArchiveCondition,
+        label: ObjectLabel,
         reading: "_Reading",
     ) -> str:
         complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
@@ -197,7 +200,7 @@ class RemoteArchive:
                 raise
             return await self._is_there_after_all(key, reading.size_bytes, label, doubt)
 
-    async def _is_there_after_all(self, key: str, size_bytes: int, label: Label, doubt: InDoubt) -> str:
+    async def _is_there_after_all(self, key: str, size_bytes: int, label: ObjectLabel, doubt: InDoubt) -> str:
         """Return the object's etag if it is exactly what was to be written: an earlier attempt has completed it."""
         try:
             there = await self._requests.ask("head_object", partial(self._bucket.head_object, key))
@@ -216,14 +219,14 @@ class RemoteArchive:
 
     # -- reading
 
-    async def _get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    async def _get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         about, piece = await self._requests.ask(
             "get_object", partial(self._bucket.get_object, key, start, stop, if_match)
         )
         self.metrics.received_bytes += len(piece)
         return about, piece
 
-    async def _pieces(self, about: Archived, start: int, stop: int, piece: bytes) -> AsyncIterator[bytes]:
+    async def _pieces(self, about: ArchivedObject, start: int, stop: int, piece: bytes) -> AsyncIterator[bytes]:
         is_whole = start == 0 and stop == about.size_bytes
         reading = _Reading(about.key, about.sha256 if is_whole else None, stop - start)
         at = start
@@ -306,11 +309,11 @@ async def cut(body: Body, part_bytes: int) -> AsyncGenerator[tuple[bytes, bool],
     yield bytes(buffer), True
 
 
-def _labelled(label: Label, digest: str) -> Label:
+def _labelled(label: ObjectLabel, digest: str) -> ObjectLabel:
     return msgspec.structs.replace(label, metadata={**label.metadata, DIGEST_NAME: digest})
 
 
-def _with_digest(about: Archived) -> Archived:
+def _with_digest(about: ArchivedObject) -> ArchivedObject:
     """Move the digest from the metadata, where only this module expects it, to its own field."""
     metadata = {name: value for name, value in about.metadata.items() if name != DIGEST_NAME}
     return msgspec.structs.replace(about, metadata=metadata, sha256=about.metadata.get(DIGEST_NAME))

@@ -5,11 +5,15 @@ write is in doubt: whatever later attempts return, only a success is conclusive.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, TypeVar
 
-from impl.archive.metrics import CANCELLED, OK, ArchiveMetrics
-from impl.archive.retries import Breaker, Limits, RetryBudget, State, backoff_s
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.archive.retries import ArchiveLimits, Breaker, CircuitState, RetryBudget, backoff_s
 from impl.environment import Clock, Random
 from impl.errors import (
     AmberioError,
@@ -18,6 +22,7 @@ from impl.errors import (
     ArchiveThrottled,
     ArchiveUnavailable,
 )
+from impl.metrics import Distribution
 
 WRITES: Final = frozenset({"put_object", "delete_object", "complete_upload"})
 """The requests with effects that others can see."""
@@ -37,24 +42,23 @@ class _NotSent(Exception):
         self.error = error
 
 
-class Requests:
+class ArchiveRequests:
     """All requests to one bucket go through here."""
 
-    def __init__(self, limits: Limits, clock: Clock, random: Random, metrics: ArchiveMetrics) -> None:
+    def __init__(self, limits: ArchiveLimits, clock: Clock, random: Random) -> None:
         self._limits = limits
         self._clock = clock
         self._random = random
-        self._metrics = metrics
+        self.metrics = ArchiveMetrics(self)
         self._budget = RetryBudget(limits)
         self._breaker = Breaker(limits)
         self._limit = asyncio.Semaphore(limits.in_flight_max)
         self._last_failure = ""
         self.in_flight = 0
         self.waiting = 0
-        metrics.pressure = self
 
     @property
-    def circuit(self) -> State:
+    def circuit(self) -> CircuitState:
         return self._breaker.state
 
     @property
@@ -89,7 +93,7 @@ class Requests:
                 raise
             else:
                 return response
-            self._metrics.retried(operation)
+            self.metrics.retried(operation)
             await self._clock.sleep(wait_s)
 
     def _wait_s(self, attempt: int, error: ArchiveError) -> float | None:
@@ -137,8 +141,8 @@ class Requests:
         finally:
             now_s = self._clock.monotonic_s()
             self._breaker.settle(permit, now_s, is_alive=is_alive)
-            self._metrics.opened = self._breaker.opened
-            self._metrics.record(operation, outcome, now_s - began_s)
+            self.metrics.opened = self._breaker.opened
+            self.metrics.record(operation, outcome, now_s - began_s)
             if is_alive and outcome != ArchiveThrottled.code:
                 self._budget.answered()
         return response
@@ -149,3 +153,51 @@ class Requests:
                 return await request()
         except TimeoutError:
             raise ArchiveUnavailable(f"no answer to {operation} within {self._limits.attempt_s:g} s") from None
+
+
+OK: Final = "ok"
+CANCELLED: Final = "cancelled"
+STATES: Final[tuple[CircuitState, ...]] = ("closed", "half-open", "open")
+
+
+class ArchiveMetrics(Collector):
+    """Counters of one archive, and the load of its requests."""
+
+    def __init__(self, source: ArchiveRequests) -> None:
+        self.source = source
+        self.sent_bytes = 0
+        self.received_bytes = 0
+        self.corrupted = 0
+        self.uploads_left = 0
+        self.opened = 0
+        self._requests: Counter[tuple[str, str]] = Counter()
+        self._retries: Counter[str] = Counter()
+        self._times: dict[str, Distribution] = {}
+
+    def record(self, operation: str, outcome: str, seconds: float) -> None:
+        """Count a request that took so many seconds; `outcome` is `OK`, `CANCELLED`, or an error's code."""
+        self._requests[operation, outcome] += 1
+        self._times.setdefault(operation, metrics.ARCHIVE_SECONDS.series()).add(seconds)
+
+    def retried(self, operation: str) -> None:
+        """Count a request that is about to be sent again."""
+        self._retries[operation] += 1
+
+    def requests(self, operation: str | None = None) -> int:
+        """The number of requests sent, for one operation or for all."""
+        return sum(count for (what, _), count in self._requests.items() if operation in (None, what))
+
+    def collect(self) -> Iterator[Metric]:
+        """All metric families of the archive, for Prometheus."""
+        yield metrics.ARCHIVE_REQUESTS.by(self._requests)
+        yield metrics.ARCHIVE_SECONDS.by({(operation,): times for operation, times in self._times.items()})
+        yield metrics.ARCHIVE_RETRIES.by({(operation,): count for operation, count in self._retries.items()})
+        yield metrics.ARCHIVE_SENT_BYTES.of(self.sent_bytes)
+        yield metrics.ARCHIVE_RECEIVED_BYTES.of(self.received_bytes)
+        yield metrics.ARCHIVE_CORRUPTED.of(self.corrupted)
+        yield metrics.ARCHIVE_UPLOADS_LEFT.of(self.uploads_left)
+        yield metrics.ARCHIVE_CIRCUIT_OPENED.of(self.opened)
+        yield metrics.ARCHIVE_IN_FLIGHT.of(self.source.in_flight)
+        yield metrics.ARCHIVE_WAITING.of(self.source.waiting)
+        yield metrics.ARCHIVE_RETRIES_LEFT.of(self.source.retries_left)
+        yield metrics.ARCHIVE_CIRCUIT.by({(state,): float(state == self.source.circuit) for state in STATES})

@@ -10,11 +10,11 @@ through as a probe.
 from dataclasses import dataclass
 from typing import Literal
 
-State = Literal["closed", "open", "half-open"]
+CircuitState = Literal["closed", "open", "half-open"]
 
 
 @dataclass(frozen=True)
-class Limits:
+class ArchiveLimits:
     """Limits for one archive.
 
     - `part_bytes`: larger bodies are uploaded in parts of this size, at least 5 MiB with S3. Bodies are read in such
@@ -44,7 +44,7 @@ class Limits:
 class RetryBudget:
     """A token bucket: a retry takes a token, an answer restores a fraction of one."""
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: ArchiveLimits) -> None:
         self._limits = limits
         self.left = float(limits.retry_budget)
 
@@ -66,13 +66,13 @@ class Breaker:
     ignored.
     """
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: ArchiveLimits) -> None:
         self._limits = limits
         self._permit = 0
         self._failures = 0
         self._pause_s = limits.pause_s
         self._until_s = 0.0
-        self.state: State = "closed"
+        self.state: CircuitState = "closed"
         self.opened = 0
 
     def admit(self, now_s: float) -> int | None:
@@ -112,13 +112,13 @@ class Breaker:
         self._until_s = now_s + pause_s
         self._change("open")
 
-    def _change(self, state: State) -> int:
+    def _change(self, state: CircuitState) -> int:
         self.state = state
         self._permit += 1
         return self._permit
 
 
-def backoff_s(limits: Limits, attempt: int, jitter: float) -> float:
+def backoff_s(limits: ArchiveLimits, attempt: int, jitter: float) -> float:
     """The wait after this many attempts, in seconds: exponential with full jitter. `jitter` is in [0, 1).
 
     Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.

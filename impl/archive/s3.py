@@ -18,11 +18,18 @@ import boto3.session
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from impl.archive.bucket import Condition, Label, UploadedPart
 from impl.archive.failures import as_archive_error
-from impl.archive.interface import CONTENT_TYPE, Archived, Listed, Page
+from impl.archive.interface import (
+    CONTENT_TYPE,
+    ArchiveCondition,
+    ArchivedObject,
+    ArchiveEntry,
+    ArchivePage,
+    ObjectLabel,
+    UploadedPart,
+)
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.config.tiers import S3ArchiveSettings
 from impl.environment import Clock, Random
 from impl.errors import (
@@ -54,10 +61,10 @@ Response = Mapping[str, Any]
 
 
 async def open_s3(
-    settings: S3ArchiveSettings, clock: Clock, random: Random, limits: Limits | None = None
+    settings: S3ArchiveSettings, clock: Clock, random: Random, limits: ArchiveLimits | None = None
 ) -> RemoteArchive:
     """Open this bucket as an archive. Whether the bucket exists shows only with the first request."""
-    limits = limits or Limits()
+    limits = limits or ArchiveLimits()
     threads = ThreadPoolExecutor(limits.in_flight_max, "archive")
     # botocore reads megabytes of JSON for a client
     client = await asyncio.get_running_loop().run_in_executor(threads, _client, settings, limits.in_flight_max)
@@ -86,7 +93,7 @@ def _client(settings: S3ArchiveSettings, connections: int) -> Any:
 
 
 class S3Bucket:
-    """See `bucket.Bucket`. `threads` limits concurrent requests, including abandoned ones that are still running."""
+    """See `ArchiveBucket`. `threads` limits concurrent requests, including abandoned ones that are still running."""
 
     def __init__(self, client: Any, name: str, threads: Executor, attempt_s: float, clock: Clock) -> None:
         self._client = client
@@ -103,11 +110,13 @@ class S3Bucket:
         begun.add_done_callback(self._under_way.discard)
         return begun
 
-    async def put_object(self, key: str, body: bytes, sha256: str, label: Label, condition: Condition) -> str:
+    async def put_object(
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
         given = {**_described(label), **_conditions(condition), "ChecksumSHA256": _base64(sha256)}
         return _etag(await self._call("put_object", {"Key": key, "Body": body, **given}, missing=ArchiveChanged))
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         try:
             return await asyncio.wrap_future(self._begin(self._get, key, start, stop, if_match))
         except RangeNotSatisfiable:
@@ -118,7 +127,7 @@ class S3Bucket:
                 raise ArchiveUnavailable(f"get_object {key}: it changes; ask again") from None
             return about, b""
 
-    async def head_object(self, key: str) -> Archived:
+    async def head_object(self, key: str) -> ArchivedObject:
         try:
             return _archived(key, await self._call("head_object", {"Key": key}))
         except NotInArchive:
@@ -127,25 +136,25 @@ class S3Bucket:
             raise
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
-        given = {"Key": key, **_conditions(Condition(if_match))}
+        given = {"Key": key, **_conditions(ArchiveCondition(if_match))}
         await self._call("delete_object", given, missing=ArchiveChanged)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         given: dict[str, Any] = {"Prefix": prefix, "MaxKeys": limit}
         if after is not None:
             given["StartAfter"] = after
         response = await self._call("list_objects_v2", given)
         objects = tuple(
-            Listed(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
+            ArchiveEntry(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
             for found in response.get("Contents", ())
         )
         if not response["IsTruncated"]:
-            return Page(objects, None)
+            return ArchivePage(objects, None)
         if not objects:
             raise ArchiveUnavailable("list_objects: an empty page that is not the last; ask again")
-        return Page(objects, objects[-1].key)
+        return ArchivePage(objects, objects[-1].key)
 
-    async def create_upload(self, key: str, label: Label) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
         response = await self._call("create_multipart_upload", given)
         return str(response["UploadId"])
@@ -156,7 +165,9 @@ class S3Bucket:
         self._sending.setdefault(upload, set()).add(sending)
         return UploadedPart(number, _etag(await asyncio.wrap_future(sending)), sha256)
 
-    async def complete_upload(self, key: str, upload: str, parts: Sequence[UploadedPart], condition: Condition) -> str:
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
         listed = [
             {"PartNumber": part.number, "ETag": f'"{part.etag}"', "ChecksumSHA256": _base64(part.sha256)}
             for part in parts
@@ -202,9 +213,9 @@ class S3Bucket:
         except (ClientError, BotoCoreError) as error:
             raise as_archive_error(error, f"{operation} {given.get('Key', self._name)}") from error
 
-    def _get(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    def _get(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         end_s = self._clock.monotonic_s() + self._attempt_s
-        given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(Condition(if_match))}
+        given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(ArchiveCondition(if_match))}
         response = self._ask("get_object", given)
         about = _archived(key, response)
         piece = bytearray()
@@ -226,22 +237,22 @@ async def _ended(requests: Iterable[Future[Any]]) -> None:
     await asyncio.gather(*map(asyncio.wrap_future, requests), return_exceptions=True)
 
 
-def _described(label: Label) -> dict[str, Any]:
+def _described(label: ObjectLabel) -> dict[str, Any]:
     given: dict[str, Any] = {field: label.headers[name] for name, field in _FIELDS.items() if name in label.headers}
     if "expires" in label.headers:
         given["Expires"] = parsedate_to_datetime(label.headers["expires"])
     return {"ContentType": label.content_type, "Metadata": dict(label.metadata), **given}
 
 
-def _conditions(condition: Condition) -> dict[str, str]:
+def _conditions(condition: ArchiveCondition) -> dict[str, str]:
     given = {} if condition.if_match is None else {"IfMatch": f'"{condition.if_match}"'}
     return {**given, "IfNoneMatch": "*"} if condition.if_absent else given
 
 
-def _archived(key: str, answer: Response) -> Archived:
+def _archived(key: str, answer: Response) -> ArchivedObject:
     # for a range, Content-Range ends with the size of the whole object
     size = str(answer.get("ContentRange", answer["ContentLength"])).rpartition("/")[2]
-    return Archived(
+    return ArchivedObject(
         key,
         int(size),
         _etag(answer),

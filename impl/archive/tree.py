@@ -23,9 +23,8 @@ from typing import Final
 import msgspec
 import xxhash
 
-from impl.archive.bucket import Condition
-from impl.archive.interface import Archived, Listed, Page
-from impl.archive.names import Child, children, is_left, is_wanted, may_have, place
+from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage
+from impl.archive.names import DirectoryEntry, children, is_left, is_wanted, may_have, place
 from impl.environment import Disk, Random
 from impl.errors import (
     ArchiveChanged,
@@ -42,7 +41,7 @@ TRIES: Final = 16
 """How often one operation is retried when other processes interfere."""
 
 
-class Part(msgspec.Struct, frozen=True):
+class PartFile(msgspec.Struct, frozen=True):
     """A piece of a body, in a file whose name contains the token; `sha256` is lower-case hex."""
 
     token: str
@@ -50,7 +49,7 @@ class Part(msgspec.Struct, frozen=True):
     sha256: str
 
 
-class About(msgspec.Struct, frozen=True):
+class ObjectMetadata(msgspec.Struct, frozen=True):
     """An object's metadata file: everything but the bytes of its parts."""
 
     key: str
@@ -58,15 +57,15 @@ class About(msgspec.Struct, frozen=True):
     modified_at_ms: int
     content_type: str
     metadata: dict[str, str]
-    parts: tuple[Part, ...]
+    parts: tuple[PartFile, ...]
     headers: dict[str, str] = {}
 
     @property
     def size_bytes(self) -> int:
         return sum(part.size_bytes for part in self.parts)
 
-    def archived(self) -> Archived:
-        return Archived(
+    def archived(self) -> ArchivedObject:
+        return ArchivedObject(
             self.key,
             self.size_bytes,
             self.etag,
@@ -85,7 +84,7 @@ class Note(msgspec.Struct, frozen=True):
     token: str
 
 
-class Tree:
+class ArchiveTree:
     """An archive's files under `root`. Its methods may also raise OSError."""
 
     def __init__(self, root: Path, disk: Disk, random: Random, was_there: bool = False) -> None:
@@ -197,9 +196,9 @@ class Tree:
         """A unique name."""
         return self._random.token()
 
-    def keep(self, key: str, body: bytes, sha256: str) -> Part:
+    def keep(self, key: str, body: bytes, sha256: str) -> PartFile:
         """Write a part durably, for an object that will name it."""
-        part = Part(self._random.token(), len(body), sha256)
+        part = PartFile(self._random.token(), len(body), sha256)
         self._note(key, part)
         try:
             self._write(self._file(key, part), body)
@@ -208,14 +207,14 @@ class Tree:
             raise
         return part
 
-    def drop(self, key: str, parts: Sequence[Part]) -> None:
+    def drop(self, key: str, parts: Sequence[PartFile]) -> None:
         """Delete those of the parts that the object does not name."""
         with self._writing(key):
             about = self._found_or_corrupt(key)
             named = set() if about is None else {part.token for part in about.parts}
             self._unlink(key, [part for part in parts if part.token not in named])
 
-    def commit(self, about: About, condition: Condition) -> None:
+    def commit(self, about: ObjectMetadata, condition: ArchiveCondition) -> None:
         """Create or replace the object. Raises ArchiveChanged if the condition does not hold."""
         key = about.key
         with self._writing(key):
@@ -238,7 +237,7 @@ class Tree:
         """Delete the object if it exists. Raises ArchiveChanged if it has another etag."""
         with self._writing(key):
             found = self._found_or_corrupt(key)
-            _check(key, found, Condition(if_match))
+            _check(key, found, ArchiveCondition(if_match))
             directory, stem = self._at(key)
             parts = () if found is None else found.parts
             for part in parts:
@@ -250,7 +249,7 @@ class Tree:
             _sync(directory)
             self._unlink(key, parts)
 
-    def _note(self, key: str, part: Part) -> None:
+    def _note(self, key: str, part: PartFile) -> None:
         (self._mine / part.token).write_bytes(msgspec.json.encode(Note(key, part.token)))
 
     def _write(self, file: Path, content: bytes) -> None:
@@ -262,7 +261,7 @@ class Tree:
                 if left == 1:
                     raise  # otherwise another process has just removed the directory with its last object
 
-    def _unlink(self, key: str, parts: Sequence[Part]) -> None:
+    def _unlink(self, key: str, parts: Sequence[PartFile]) -> None:
         for part in parts:
             self._file(key, part).unlink(missing_ok=True)
         self._prune(self._at(key)[0])
@@ -289,15 +288,15 @@ class Tree:
 
     # -- reading
 
-    def about(self, key: str) -> About:
+    def about(self, key: str) -> ObjectMetadata:
         """Read an object's metadata. Raises NotInArchive, ArchiveCorrupted."""
         about = self._found(key)
         if about is None:
             raise NotInArchive(f"there is no {key} in the archive")
         return about
 
-    def read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
-        """See `bucket.Bucket.get_object`. Each part that is read is checked against its digest."""
+    def read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+        """See `ArchiveBucket.get_object`. Each part that is read is checked against its digest."""
         for _ in range(TRIES):
             about = self.about(key)
             if if_match not in (None, about.etag):
@@ -311,20 +310,21 @@ class Tree:
                     raise ArchiveCorrupted(f"{key} in the archive: the file {error.filename} is missing") from None
         raise ArchiveUnavailable(f"{key} in the archive was replaced {TRIES} times while it was read")
 
-    def page(self, prefix: str, after: str | None, limit: int) -> Page:
-        """See `bucket.Bucket.list_objects`. Scans each directory on the way to the page once."""
+    def page(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+        """See `ArchiveBucket.list_objects`. Scans each directory on the way to the page once."""
         keys = self._keys(self._objects, b"", prefix.encode(), None if after is None else after.encode())
         abouts = filter(None, (self._found(key.decode()) for key in keys))
         objects = tuple(
-            Listed(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in islice(abouts, limit + 1)
+            ArchiveEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms)
+            for about in islice(abouts, limit + 1)
         )
-        return Page(objects[:limit], objects[limit - 1].key if len(objects) > limit else None)
+        return ArchivePage(objects[:limit], objects[limit - 1].key if len(objects) > limit else None)
 
     def _keys(self, directory: Path, beginning: bytes, prefix: bytes, after: bytes | None) -> Iterator[bytes]:
         """Yield the matching keys in order. Directories may be a thousand deep, hence an explicit stack instead of
         recursion.
         """
-        waiting: list[Iterator[tuple[Path, Child]]] = [self._children(directory, beginning)]
+        waiting: list[Iterator[tuple[Path, DirectoryEntry]]] = [self._children(directory, beginning)]
         while waiting:
             directory, child = next(waiting[-1], (directory, None))
             if child is None:
@@ -339,10 +339,10 @@ class Tree:
                 else:
                     yield from heapq.merge(*(self._keys(*each, prefix, after) for each in below))
 
-    def _children(self, directory: Path, beginning: bytes) -> Iterator[tuple[Path, Child]]:
+    def _children(self, directory: Path, beginning: bytes) -> Iterator[tuple[Path, DirectoryEntry]]:
         return ((directory, child) for child in children(_names(directory), beginning))
 
-    def _pieces(self, about: About, start: int, stop: int) -> Iterator[bytes]:
+    def _pieces(self, about: ObjectMetadata, start: int, stop: int) -> Iterator[bytes]:
         at = 0
         for part in about.parts:
             if at < stop and start < at + part.size_bytes:
@@ -352,7 +352,7 @@ class Tree:
                 yield content[max(0, start - at) : stop - at]
             at += part.size_bytes
 
-    def _found(self, key: str) -> About | None:
+    def _found(self, key: str) -> ObjectMetadata | None:
         directory, stem = self._at(key)
         try:
             check, _, encoded = self._disk.read(directory / f"{stem}=m").partition(b"\n")
@@ -360,9 +360,9 @@ class Tree:
             return None
         if check.decode("latin-1") != xxhash.xxh3_64_hexdigest(encoded):
             raise ArchiveCorrupted(f"what the archive keeps about {key} has rotted; write it anew")
-        return msgspec.json.decode(encoded, type=About)
+        return msgspec.json.decode(encoded, type=ObjectMetadata)
 
-    def _found_or_corrupt(self, key: str) -> About | None:
+    def _found_or_corrupt(self, key: str) -> ObjectMetadata | None:
         """Like `_found`, but None also if the metadata is corrupted: such an object may be replaced and deleted like
         any other.
         """
@@ -375,12 +375,12 @@ class Tree:
         directories, stem = place(key)
         return self._objects.joinpath(*directories), stem
 
-    def _file(self, key: str, part: Part) -> Path:
+    def _file(self, key: str, part: PartFile) -> Path:
         directory, stem = self._at(key)
         return directory / f"{stem}=b.{part.token}"
 
 
-def _check(key: str, found: About | None, condition: Condition) -> None:
+def _check(key: str, found: ObjectMetadata | None, condition: ArchiveCondition) -> None:
     etag = None if found is None else found.etag
     if (condition.if_match is not None and condition.if_match != etag) or (condition.if_absent and found is not None):
         there = "is not there" if etag is None else f"has the etag {etag}"

@@ -1,7 +1,7 @@
 """The libraries that compute Reed-Solomon parities, behind one interface. Each is imported when it is first used.
 
 All of them keep the data shards as they are, but their parities differ. So a stripe records its backend, and is only
-ever decoded by that. To add one, write a class with the two methods of `Backend`, and add a row to `BACKENDS`.
+ever decoded by that. To add one, write a class with the two methods of `CodingBackend`, and add a row to `BACKENDS`.
 """
 
 import struct
@@ -14,7 +14,7 @@ from typing import Final, Protocol
 Bytes = bytes | memoryview
 
 
-class Backend(Protocol):
+class CodingBackend(Protocol):
     """A systematic code of k data shards and m parities. All shards of a call have the same, even length."""
 
     def encode(self, data: Sequence[Bytes]) -> Sequence[Bytes]:
@@ -88,7 +88,7 @@ class Copies:
         return list(shards.values())
 
 
-BACKENDS: Final[Mapping[str, Callable[[int, int], Backend]]] = {
+BACKENDS: Final[Mapping[str, Callable[[int, int], CodingBackend]]] = {
     "isa_l_cauchy": partial(Liberasurecode, "isa_l_rs_cauchy"),
     "isa_l_vandermonde": partial(Liberasurecode, "isa_l_rs_vand"),
     "liberasurecode": partial(Liberasurecode, "liberasurecode_rs_vand"),

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from itertools import combinations
 
-from impl.bodies.backends import BACKENDS, Backend, Bytes, Copies
+from impl.bodies.backends import BACKENDS, Bytes, CodingBackend, Copies
 from impl.config.storage import LRC_BACKEND, RS_BACKEND, BodySettings
 from impl.errors import ConfigError, InternalError
 from impl.model import Code
@@ -106,7 +106,7 @@ def _xor(code: Code, shards: Sequence[Bytes]) -> Bytes:
 
 
 @cache
-def _backend(name: str, k: int, m: int) -> Backend:
+def _backend(name: str, k: int, m: int) -> CodingBackend:
     try:
         return Copies(k, m) if k == 1 else BACKENDS[name](k, m)
     except ModuleNotFoundError as error:

@@ -19,10 +19,10 @@ from impl.config.file import load
 from impl.config.settings import Settings
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.host.progress import progress
-from impl.logtier import opening, reseeding
-from impl.logtier.cold.reader import Cold
+from impl.logtier import opening, recovery
+from impl.logtier.cold.reader import ColdTier
 from impl.logtier.log.remote import LogServer
-from impl.logtier.trace import Trace
+from impl.trace import SharedTrace
 
 app = group("The log-authoritative tier and its log server.")
 
@@ -126,5 +126,5 @@ async def _reseed(settings: Settings) -> tuple[int, int]:
         closing.push_async_callback(ordered.close)
         archive = await open_archive(settings.archive, True, clock, random, RealDisk())
         closing.push_async_callback(archive.close)
-        cold = Cold(archive, settings.archive.key_prefix + settings.log.prefix, Trace())
-        return await reseeding.reseed(ordered, cold, f"reseed.{random.token()[:8]}", clock.now_ms())
+        cold = ColdTier(archive, settings.archive.key_prefix + settings.log.prefix, SharedTrace())
+        return await recovery.reseed(ordered, cold, f"reseed.{random.token()[:8]}", clock.now_ms())

@@ -1,4 +1,4 @@
-"""Moves the content of volumes to and from image files and buckets, as deltas (impl/services/volumes/deltas.py)."""
+"""Moves the content of volumes to and from image files and buckets, as deltas (impl/services/volumes/operations.py)."""
 
 import hashlib
 import shutil
@@ -17,10 +17,10 @@ from impl.cli.http import CommandError
 from impl.cli.output import size
 from impl.cli.session import Session
 from impl.host.progress import progress
-from impl.services.volumes.deltas import CONTENT_BYTES_MAX, Delta, Piece
-from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.log.journal import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.operations import CONTENT_BYTES_MAX, Delta, DeltaPiece
 
-Pieces = list[Piece]
+Pieces = list[DeltaPiece]
 
 
 class Format(StrEnum):
@@ -65,7 +65,7 @@ def pieces_of(image: BinaryIO) -> Iterator[Pieces]:
         pieces = []
         for is_zero, alike in groupby(blocks, key=lambda block: block == bytes(len(block))):
             run = b"".join(alike)
-            pieces += [] if is_zero else [Piece(start, start + len(run), run)]
+            pieces += [] if is_zero else [DeltaPiece(start, start + len(run), run)]
             start += len(run)
         yield pieces
 

@@ -15,7 +15,7 @@ from impl.cluster import wire
 from impl.cluster.clocks import Clocks
 from impl.cluster.marks import Marks
 from impl.environment import Clock
-from impl.protocol.liveness import Health, Probe, View
+from impl.protocol.liveness import Health, IndirectProbe, LivenessView
 
 Status = Literal["healthy", "draining", "suspect", "down"]
 
@@ -43,7 +43,7 @@ class Liveness:
         self._marks = marks
         self._hello = hello
         self._clock = clock
-        self._view = View(hello.node, hello.incarnation, others)
+        self._view = LivenessView(hello.node, hello.incarnation, others)
         self._others = frozenset(others)
         self.clocks = Clocks(clock, others)
         self._incarnations: dict[str, int] = {hello.node: hello.incarnation}
@@ -137,7 +137,7 @@ class Liveness:
         """Record that the connection to a node is gone."""
         self._view.lost(node_id)
 
-    def tick(self) -> list[Probe]:
+    def tick(self) -> list[IndirectProbe]:
         """Raise suspicion with time; returns which nodes to probe, and through whom."""
         if self._has_failed_disk() and not self._view.is_degraded(self._hello.node):
             self._view.announce_degraded()

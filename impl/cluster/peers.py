@@ -20,7 +20,7 @@ from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, Kind
 from impl.errors import AmberioError, PeerError
 from impl.model import AcceptedPage, Ballot, Rows
-from impl.protocol.liveness import VOUCH_S, Probe
+from impl.protocol.liveness import VOUCH_S, IndirectProbe
 from impl.protocol.messages import Archived, Refused, Reply, Request
 
 SWEEP_S: Final = 0.05
@@ -275,7 +275,7 @@ class Peers:
         for channel in self._control.values():
             channel.ping(now_s)
 
-    def _ask_others(self, probe: Probe) -> None:
+    def _ask_others(self, probe: IndirectProbe) -> None:
         """Ask other nodes to ping one that this node cannot reach."""
         payload = wire.encode(wire.Probed(probe.node))
         deadline_s = self._clock.monotonic_s() + VOUCH_S

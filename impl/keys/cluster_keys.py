@@ -22,14 +22,14 @@ CANARY: Final = CONTROL_START + "canary"
 TRIES_MAX: Final = 8
 
 
-class Written(Protocol):
+class KeyWriteResult(Protocol):
     """The result of a write."""
 
     @property
     def outcome(self) -> Outcome: ...
 
 
-class Registers(Protocol):
+class KeyRegisters(Protocol):
     """What the canary needs of a node."""
 
     async def head(self, path: str) -> Head | None: ...
@@ -42,7 +42,7 @@ class Registers(Protocol):
         write_id: str | None,
         content_type: str,
         attributes: Attributes = (),
-    ) -> Written: ...
+    ) -> KeyWriteResult: ...
 
 
 State = Literal["active", "retiring", "retired", "abandoned"]
@@ -52,7 +52,7 @@ Data may need an abandoned one, but nodes do without it. If it is found again, a
 """
 
 
-class Use(msgspec.Struct, frozen=True):
+class KeyUse(msgspec.Struct, frozen=True):
     """The canary's record of a key. `retired_ms` is when it was retired, by the cluster's time."""
 
     name: str
@@ -60,14 +60,14 @@ class Use(msgspec.Struct, frozen=True):
     retired_ms: int = 0
 
 
-Canary = dict[str, Use]
+Canary = dict[str, KeyUse]
 """The keys that the cluster has used, by id."""
 
 
 class ClusterKeys:
     """The master keys of one node, checked against those that the cluster uses."""
 
-    def __init__(self, node: Registers, keys: MasterKeys) -> None:
+    def __init__(self, node: KeyRegisters, keys: MasterKeys) -> None:
         self._node = node
         self.keys = keys
 
@@ -100,7 +100,7 @@ class ClusterKeys:
     def recorded(self, canary: Canary, key: MasterKey) -> Canary:
         """The canary with an active key. Raises KeyUnavailable if this node must not seal with it."""
         self.require({key_id: use for key_id, use in canary.items() if use.name == key.name})
-        use = canary.get(key.key_id, Use(key.name))
+        use = canary.get(key.key_id, KeyUse(key.name))
         if use.state != "active":
             raise KeyUnavailable(
                 f"the master key {key.key_id} is {use.state}; put a newer one first in encryption.keys"

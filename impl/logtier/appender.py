@@ -5,27 +5,27 @@ from collections import deque
 from typing import Final
 
 from impl.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
-from impl.logtier.log.interface import Log, Proposal
+from impl.logtier.log.interface import AppendRequest, OrderedLog
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
 BATCH_MAX: Final = 1000
 WAITING_BYTES_MAX: Final = 256 * 1024 * 1024
 
-_Waiting = tuple[Proposal, "asyncio.Future[int]"]
+_Waiting = tuple[AppendRequest, "asyncio.Future[int]"]
 
 
 class Appender:
     """Appends to a log that may hold `bytes_max`."""
 
-    def __init__(self, ordered: Log, bytes_max: int) -> None:
+    def __init__(self, ordered: OrderedLog, bytes_max: int) -> None:
         self._log = ordered
         self._bytes_max = bytes_max
         self._waiting: deque[_Waiting] = deque()
         self._waiting_bytes = 0
         self._sending: asyncio.Task[None] | None = None
 
-    async def append(self, proposal: Proposal) -> int:
-        """The answer of `Log.append`. Raises as that does, and Overloaded."""
+    async def append(self, proposal: AppendRequest) -> int:
+        """The answer of `OrderedLog.append`. Raises as that does, and Overloaded."""
         if self._waiting_bytes >= WAITING_BYTES_MAX:
             raise Overloaded("too much is waiting for the log; slow down")
         response = asyncio.get_running_loop().create_future()

@@ -6,29 +6,58 @@ Rehydrate).
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 import msgspec
 import structlog
 
+from impl import metrics
 from impl.environment import Clock
 from impl.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
-from impl.logtier.cold.reader import Cold
-from impl.logtier.log.interface import Fetched, Log, Marks
-from impl.logtier.meter import Meter
-from impl.logtier.trace import Trace
-from impl.storage.log.engine import Engine, Row, State, erase
-from impl.storage.log.files import Corrupt, Files
-from impl.storage.log.pager import Layout
+from impl.logtier.cold.reader import ColdTier
+from impl.logtier.log.interface import FetchedEntries, LogWatermarks, OrderedLog
+from impl.metrics import Distribution
+from impl.storage.log.engine import HotEngine, HotState, LogRow, erase
+from impl.storage.log.files import Corrupt, LogFiles
+from impl.storage.log.pager import PageLayout
+from impl.trace import SharedTrace
+
+
+@dataclass
+class LogMeter:
+    """`failing_since_s` is when shipping began to fail, on the monotonic clock; `drilled_s` is on the wall clock."""
+
+    appends: Counter[str] = field(default_factory=Counter)
+    hot_reads: int = 0
+    cold_reads: int = 0
+    rehydrated_bytes: int = 0
+    rebuilds: int = 0
+    shipped_segments: int = 0
+    shipping_errors: int = 0
+    failing_since_s: float = float("inf")
+    compactions: int = 0
+    drill_problems: int = 0
+    drilled_s: float = 0.0
+    recovery_s: float = 0.0
+    wal_write: Distribution = field(default_factory=metrics.LOG_WAL_WRITE_SECONDS.series)
+    checkpoint: Distribution = field(default_factory=metrics.LOG_CHECKPOINT_SECONDS.series)
+
+    def drilled(self, problems: int, now_s: float) -> None:
+        self.drill_problems = problems
+        if not problems:
+            self.drilled_s = now_s
+
 
 FETCH_BYTES: Final = 4 * 1024 * 1024
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True):
+class LogEntry(msgspec.Struct, frozen=True, array_like=True):
     """The payload of a log entry: a key's new value, decided by a writer that had read up to `read_at`."""
 
     key: str
@@ -36,15 +65,15 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
     value: bytes
 
 
-_decoder: Final = msgspec.msgpack.Decoder(Entry)
+_decoder: Final = msgspec.msgpack.Decoder(LogEntry)
 
 
-class Hot:
+class HotTier:
     """The engine on its thread. `state` and `engine` are as of the last call; the latter is for metrics only."""
 
-    def __init__(self, files: Files, layout: Layout, clock: Clock, meter: Meter, trace: Trace) -> None:
-        self.state = State(0, 0, 0, 0, 0)
-        self.engine: Engine | None = None
+    def __init__(self, files: LogFiles, layout: PageLayout, clock: Clock, meter: LogMeter, trace: SharedTrace) -> None:
+        self.state = HotState(0, 0, 0, 0, 0)
+        self.engine: HotEngine | None = None
         self._files = files
         self._layout = layout
         self._clock = clock
@@ -53,14 +82,14 @@ class Hot:
         self._thread = ThreadPoolExecutor(1, "hot tier")
         self._must_erase = False
 
-    async def run(self, call: Callable[[Engine], T]) -> T:
+    async def run(self, call: Callable[[HotEngine], T]) -> T:
         """Call a function of the engine, which is recovered first if need be. Raises NotReady if the disk fails."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
 
     async def begin_at(self, seq: int, token: int) -> None:
         """Erase the engine, and continue after this entry."""
 
-        def begin(engine: Engine) -> None:
+        def begin(engine: HotEngine) -> None:
             if engine.state.applied:
                 self._give_up(f"it ends at {engine.state.applied}, and the log begins after that")
                 engine = self._open()
@@ -73,14 +102,14 @@ class Hot:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
-    def _on_thread(self, call: Callable[[Engine], T]) -> T:
+    def _on_thread(self, call: Callable[[HotEngine], T]) -> T:
         try:
             return call(self.engine or self._open())
         except (Corrupt, OSError) as error:
             self._give_up(str(error))
             raise NotReady(f"the hot tier is being rebuilt: {error}") from None
         finally:
-            self.state = self.engine.state if self.engine else State(0, 0, 0, 0, 0)
+            self.state = self.engine.state if self.engine else HotState(0, 0, 0, 0, 0)
 
     def _give_up(self, reason: str) -> None:
         if not self._must_erase:
@@ -88,11 +117,11 @@ class Hot:
             self._meter.rebuilds += 1
         self.engine, self._must_erase = None, True
 
-    def _open(self) -> Engine:
+    def _open(self) -> HotEngine:
         began_s = self._clock.monotonic_s()
         if self._must_erase:
             erase(self._files)
-        self.engine = engine = Engine(self._files, self._layout)
+        self.engine = engine = HotEngine(self._files, self._layout)
         self._must_erase = False
         self._meter.recovery_s = self._clock.monotonic_s() - began_s
         self._trace.emit("Recover", applied=engine.state.applied, purged=engine.state.purged)
@@ -105,8 +134,10 @@ class Applier:
     `marks` are the log's when it last answered. At `fresh_s`, nothing above `caught_up` was acknowledged.
     """
 
-    def __init__(self, ordered: Log, hot: Hot, cold: Cold, clock: Clock, meter: Meter, trace: Trace) -> None:
-        self.marks = Marks()
+    def __init__(
+        self, ordered: OrderedLog, hot: HotTier, cold: ColdTier, clock: Clock, meter: LogMeter, trace: SharedTrace
+    ) -> None:
+        self.marks = LogWatermarks()
         self.caught_up = 0
         self.fresh_s = float("-inf")
         self._log = ordered
@@ -144,7 +175,7 @@ class Applier:
             await self._step()
         self._done, self.caught_up, self.fresh_s = self._begun, last, began_s
 
-    async def _step(self) -> Marks:
+    async def _step(self) -> LogWatermarks:
         state, hwm = self._hot.state, self._cold.manifest.hwm
         try:
             fetched = await self._log.fetch(state.applied, FETCH_BYTES)
@@ -167,13 +198,13 @@ class Applier:
             raise LogGap(f"the log was trimmed up to {trimmed}, but the archive ends at {manifest.hwm}")
         await self._hot.begin_at(manifest.hwm, manifest.token)
 
-    def _apply(self, engine: Engine, after: int, fetched: Fetched) -> None:
+    def _apply(self, engine: HotEngine, after: int, fetched: FetchedEntries) -> None:
         if engine.state.applied < after:
             return  # it was erased meanwhile
         began_s, rows = self._clock.monotonic_s(), []
         for seq, (token, payload) in enumerate(fetched.entries, after + 1):
             entry = _decoder.decode(payload)
-            rows.append(Row(entry.key, seq, token, entry.value))
+            rows.append(LogRow(entry.key, seq, token, entry.value))
             if self._trace.is_on and seq > engine.state.applied:
                 self._trace.emit("Append", seq=seq, key=entry.key, read_at=entry.read_at)
                 self._trace.emit("Apply", seq=seq)

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from impl.model import BUCKETS_START, SYSTEM_START, Head, PartRef
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
 
 PARTS_START: Final = SYSTEM_START + "x/"
 RANGES: Final = (("", PARTS_START), (SYSTEM_START + "x0", None))
@@ -22,7 +22,7 @@ def encode(head: Head) -> bytes:
     return msgspec.msgpack.encode(head)
 
 
-def head_in(row: Row | None) -> Head | None:
+def head_in(row: LogRow | None) -> Head | None:
     """The head in the row of a path."""
     return None if row is None else _decoder.decode(row.value)
 
@@ -32,7 +32,7 @@ def parts_of(head: Head | None) -> Iterator[PartRef]:
     return (part for version in (head.versions if head else ()) for part in version.parts)
 
 
-def parts_named(row: Row) -> Iterator[str]:
+def parts_named(row: LogRow) -> Iterator[str]:
     """The keys of the parts that any row needs."""
     return map(key_of, parts_of(None if row.key.startswith(PARTS_START) else head_in(row)))
 
@@ -42,8 +42,12 @@ def stays_hot(key: str) -> bool:
     return key.startswith(BUCKETS_START)
 
 
-def is_live(row: Row, named: Container[str]) -> bool:
+def is_live(row: LogRow, named: Container[str]) -> bool:
     """Must the newest row of a key be kept for ever? Not a tombstone, nor a part that is not among those `named`."""
     if row.key.startswith(PARTS_START):
         return row.key in named
     return bool(_decoder.decode(row.value).version_ids)
+
+
+ERA: Final = 10**12
+"""The new log begins at a multiple of this, far above any number that the lost one may have handed out."""

@@ -12,14 +12,14 @@ from msgspec.structs import replace
 
 from impl.errors import BodyCutShort, ChecksumMismatch, LogUnavailable, OutcomeUnknown, RequestTimeout, TooLarge
 from impl.logtier import heads
-from impl.logtier.reports import Rehydrated, Restored
-from impl.logtier.reseeding import ERA
-from impl.logtier.tier import Tier
+from impl.logtier.heads import ERA
+from impl.logtier.interface import Rehydrated, Restored
+from impl.logtier.tier import LogTier
 from impl.model import RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, PartRef, Stored, present, vacant
 from impl.protocol.change import NO_CONDITION, Change, Result, apply
 from impl.protocol.retention import NO_LOCK, lock_of
 from impl.protocol.write_ids import check_attempt
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
 
 RESTORE_PAGE: Final = 64
 SCAN_ROWS_MAX: Final = 1024
@@ -38,10 +38,10 @@ class BodySource(Protocol):
     async def read(self) -> bytes: ...
 
 
-class Objects:
-    """Methods raise what those of `Tier` raise."""
+class LogObjects:
+    """Methods raise what those of `LogTier` raise."""
 
-    def __init__(self, tier: Tier, object_bytes_max: int) -> None:
+    def __init__(self, tier: LogTier, object_bytes_max: int) -> None:
         self.tier = tier
         self._object_bytes_max = object_bytes_max
 
@@ -52,7 +52,7 @@ class Objects:
     async def change(self, path: str, change: Change) -> tuple[int, Result]:
         """Apply a change to a path; also returns the sequence number at which it took effect."""
 
-        def decide(row: Row | None) -> tuple[bytes | None, Result]:
+        def decide(row: LogRow | None) -> tuple[bytes | None, Result]:
             result = apply(change, found := heads.head_in(row))
             now_ms = self.tier.around.clock.now_ms()
             check_attempt(change.attempt, self._raised(found), now_ms, self.tier.settings.retention_s)
@@ -161,7 +161,7 @@ class Objects:
             await self._put_part(await self.part(part))
         write_id, now_ms = self.tier.around.random.token(), self.tier.around.clock.now_ms()
 
-        def decide(row: Row | None) -> tuple[bytes | None, str]:
+        def decide(row: LogRow | None) -> tuple[bytes | None, str]:
             found = self._raised(heads.head_in(row))
             if (outcome := _outcome(old, present(found))) in ("unchanged", "locked"):
                 return None, outcome

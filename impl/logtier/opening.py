@@ -9,17 +9,17 @@ from impl.config.settings import Settings
 from impl.environment import Clock, Random, RealDisk
 from impl.errors import ConfigError
 from impl.logtier.log.file import FileLog
-from impl.logtier.log.interface import Log
+from impl.logtier.log.interface import OrderedLog
 from impl.logtier.log.remote import RemoteLog
-from impl.logtier.tier import Surroundings
-from impl.logtier.trace import Trace
+from impl.logtier.tier import LogEnvironment
 from impl.storage.log.files import RealFiles
+from impl.trace import SharedTrace
 
 HOT_DIRECTORY: Final = "hot"
 """On a node's first disk."""
 
 
-def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> Log:
+def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
     """The log, which need not be reachable yet. Raises ConfigError."""
     own = settings.log
     if own.backend == "redis":
@@ -44,16 +44,16 @@ def open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
     return FileLog(files, clock)
 
 
-async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> Surroundings:
+async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
     """What the tier of a node runs on. Raises ConfigError."""
-    own, trace = settings.log, Trace()
+    own, trace = settings.log, SharedTrace()
     if own.trace_file is not None:
         try:
-            trace = Trace(locks.enter_context(RealDisk().open_to_append(own.trace_file)).write, node_id)
+            trace = SharedTrace(locks.enter_context(RealDisk().open_to_append(own.trace_file)).write, node_id)
         except OSError as error:
             raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
     files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
     # the node's archivist begins a new archive; to us, an empty directory is one that is not mounted
     archive = await open_archive(settings.archive, True, clock, random, RealDisk())
-    return Surroundings(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)
+    return LogEnvironment(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)

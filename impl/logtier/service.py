@@ -11,11 +11,11 @@ from impl import metrics
 from impl.background import BackgroundTask, Job
 from impl.config.tiers import LogSettings
 from impl.errors import NotReady
-from impl.logtier.drill import Drill
-from impl.logtier.objects import Objects
-from impl.logtier.reports import LogStatus
-from impl.logtier.shipper import Shipper
-from impl.logtier.tier import WAIT_S, Surroundings, Tier
+from impl.logtier.interface import LogStatus
+from impl.logtier.objects import LogObjects
+from impl.logtier.recovery import RestoreDrill
+from impl.logtier.shipper import LogShipper
+from impl.logtier.tier import WAIT_S, LogEnvironment, LogTier
 from impl.protocol.retention import QuorumTime
 
 LOOK_EVERY_S: Final = 0.25
@@ -35,14 +35,14 @@ class LogService(Job):
         self,
         node_id: str,
         settings: LogSettings,
-        around: Surroundings,
+        around: LogEnvironment,
         object_bytes_max: int,
         time: Callable[[], QuorumTime],
     ) -> None:
-        self.tier = tier = Tier(settings, around)
-        self.objects = Objects(tier, object_bytes_max)
-        self.drill = Drill(tier)
-        self.shipper = shipper = Shipper(tier, node_id, time)
+        self.tier = tier = LogTier(settings, around)
+        self.objects = LogObjects(tier, object_bytes_max)
+        self.drill = RestoreDrill(tier)
+        self.shipper = shipper = LogShipper(tier, node_id, time)
         self.is_follower = node_id in settings.followers
         self._node_id = node_id
         self._lag_bytes = 0

@@ -11,22 +11,22 @@ from msgspec.structs import replace
 from impl.errors import AmberioError, LogGap, NotInArchive
 from impl.logtier import heads
 from impl.logtier.cold import compaction
-from impl.logtier.cold.manifest import Manifest, Run
+from impl.logtier.cold.manifest import LogManifest, SortedRun
 from impl.logtier.cold.runs import size_of
-from impl.logtier.cold.writer import Writer
-from impl.logtier.tier import Tier
+from impl.logtier.cold.writer import ColdWriter
+from impl.logtier.tier import LogTier
 from impl.protocol.retention import QuorumTime
-from impl.storage.log.engine import Engine, Row
+from impl.storage.log.engine import HotEngine, LogRow
 
 TRIMS_WAITING_MAX: Final = 4096
 
 
-class Shipper:
+class LogShipper:
     """`elect`, `ship` and `compact` are the looks of three background tasks; the last two idle without a term."""
 
-    def __init__(self, tier: Tier, node_id: str, time: Callable[[], QuorumTime]) -> None:
+    def __init__(self, tier: LogTier, node_id: str, time: Callable[[], QuorumTime]) -> None:
         """`time` is that of the cluster: a single wrong clock must not expire the history."""
-        self.writer: Writer | None = None
+        self.writer: ColdWriter | None = None
         self._time = time
         self._tier = tier
         self._around = tier.around
@@ -48,7 +48,7 @@ class Shipper:
             self.writer = None
         elif self.writer is None or self.writer.term != term:
             around.trace.emit("Elect", term=term)
-            self.writer = Writer(self._tier.cold, term, self._owner, around.sizes.block_bytes, around.trace)
+            self.writer = ColdWriter(self._tier.cold, term, self._owner, around.sizes.block_bytes, around.trace)
 
     async def ship(self) -> None:
         """Ship what is released, if it fills a segment or has waited long enough; and trim the log behind it."""
@@ -92,7 +92,7 @@ class Shipper:
         except NotInArchive as error:
             raise LogGap(f"the manifest names a run that is missing ({error}); no run is deleted meanwhile") from None
 
-    async def _ship_some(self, writer: Writer) -> bool:
+    async def _ship_some(self, writer: ColdWriter) -> bool:
         tier, now_s = self._tier, self._around.clock.monotonic_s()
         hwm, applied = (await writer.fenced()).hwm, tier.hot.state.applied
         if applied <= hwm:
@@ -110,9 +110,9 @@ class Shipper:
         self._shipped_s = now_s
         return bool(segments)
 
-    def _seal(self, engine: Engine, hwm: int, last: int) -> list[list[Row]]:
+    def _seal(self, engine: HotEngine, hwm: int, last: int) -> list[list[LogRow]]:
         """The next segments. They end at `last`, so that none straddles the low-water mark."""
-        segments: list[list[Row]] = []
+        segments: list[list[LogRow]] = []
         free_bytes = 0
         for row in engine.entries(hwm, last) if engine.state.purged <= hwm else ():  # else there is a newer term
             if free_bytes <= 0:
@@ -124,10 +124,10 @@ class Shipper:
             free_bytes -= size_of(row)
         return segments
 
-    async def _upload(self, writer: Writer, segments: Sequence[list[Row]]) -> None:
+    async def _upload(self, writer: ColdWriter, segments: Sequence[list[LogRow]]) -> None:
         """Upload all at once, and commit those before the first that has failed: the HWM is a contiguous prefix."""
 
-        async def in_order(rows: list[Row]) -> AsyncIterator[list[Row]]:
+        async def in_order(rows: list[LogRow]) -> AsyncIterator[list[LogRow]]:
             yield sorted(rows, key=lambda row: row.key)
 
         with ExitStack() as plans:
@@ -137,7 +137,7 @@ class Shipper:
             results = await asyncio.gather(*uploads, return_exceptions=True)
             failure = next((each for each in results if isinstance(each, BaseException)), None)
             prefix = results if failure is None else results[: results.index(failure)]
-            runs = [each for each in prefix if isinstance(each, Run)]
+            runs = [each for each in prefix if isinstance(each, SortedRun)]
             if runs:
                 token = segments[len(runs) - 1][-1].token
                 await writer.commit(lambda manifest: _extended(manifest, runs, token))
@@ -159,7 +159,7 @@ class Shipper:
         while self._to_trim and self._to_trim[0][1] <= seq:
             self._to_trim.popleft()
 
-    async def _expire(self, writer: Writer, runs: Sequence[Run]) -> None:
+    async def _expire(self, writer: ColdWriter, runs: Sequence[SortedRun]) -> None:
         """Make a new base, without tombstones and the parts that no head from the new floor on names."""
         tier, floor = self._tier, runs[-1].last
         at = await tier.now()
@@ -171,7 +171,7 @@ class Shipper:
             async for row in tier.cold.merged(manifest.runs[len(runs) :], start, end):
                 named.update(heads.parts_named(row))
 
-        def named_above(engine: Engine) -> set[str]:
+        def named_above(engine: HotEngine) -> set[str]:
             if engine.state.purged > manifest.hwm or engine.state.applied < at:
                 raise LogGap("the hot tier has changed during an expiry, which is tried again")
             return {key for row in engine.entries(manifest.hwm, at) for key in heads.parts_named(row)}
@@ -181,7 +181,12 @@ class Shipper:
         await self._replace(writer, runs, compaction.BASE_LEVEL, rows, lambda row: heads.is_live(row, named))
 
     async def _replace(
-        self, writer: Writer, runs: Sequence[Run], level: int, rows: AsyncIterator[Row], keeps: Callable[[Row], bool]
+        self,
+        writer: ColdWriter,
+        runs: Sequence[SortedRun],
+        level: int,
+        rows: AsyncIterator[LogRow],
+        keeps: Callable[[LogRow], bool],
     ) -> None:
         floor = runs[-1].last if level == compaction.BASE_LEVEL else 0
         with writer.planning(level, runs[0].first, runs[-1].last, max(run.sealed_ms for run in runs)) as planned:
@@ -191,7 +196,7 @@ class Shipper:
         self._tier.meter.compactions += 1
 
 
-def _extended(manifest: Manifest, runs: Sequence[Run], token: int) -> Manifest:
+def _extended(manifest: LogManifest, runs: Sequence[SortedRun], token: int) -> LogManifest:
     if runs[0].first != manifest.hwm + 1:
         raise LogGap(f"{runs[0].name} does not continue the archive, which ends at {manifest.hwm}")
     return replace(manifest, runs=(*manifest.runs, *runs), token=token)

@@ -17,16 +17,15 @@ from impl.environment import Clock, Random
 from impl.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.logtier import heads
 from impl.logtier.appender import Appender
-from impl.logtier.applier import Applier, Entry, Hot
+from impl.logtier.applier import Applier, HotTier, LogEntry, LogMeter
 from impl.logtier.cold.compaction import newest
-from impl.logtier.cold.reader import CACHE_BYTES, Cold
+from impl.logtier.cold.reader import CACHE_BYTES, ColdTier
 from impl.logtier.cold.runs import size_of
-from impl.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, Log, Proposal
-from impl.logtier.meter import Meter
-from impl.logtier.trace import Trace
-from impl.storage.log.engine import Engine, Row
-from impl.storage.log.files import Files
-from impl.storage.log.pager import Layout
+from impl.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
+from impl.storage.log.engine import HotEngine, LogRow
+from impl.storage.log.files import LogFiles
+from impl.storage.log.pager import PageLayout
+from impl.trace import SharedTrace
 
 ATTEMPTS_MAX: Final = 32
 BACKOFF_S: Final = 0.002
@@ -37,11 +36,11 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Sizes:
+class LogSizes:
     """Sizes that no setting changes; the simulator makes them small."""
 
-    page_bytes: int = Layout().page_bytes
-    file_pages: int = Layout().file_pages
+    page_bytes: int = PageLayout().page_bytes
+    file_pages: int = PageLayout().file_pages
     block_bytes: int = 64 * 1024
     cache_bytes: int = CACHE_BYTES
     scan_bytes: int = 4 * 1024 * 1024
@@ -50,32 +49,32 @@ class Sizes:
 
 
 @dataclass(frozen=True)
-class Surroundings:
+class LogEnvironment:
     """What a tier is made of. `files` are those of the hot tier, and `prefix` is its place in the archive."""
 
-    log: Log
+    log: OrderedLog
     archive: Archive
     prefix: str
-    files: Files
+    files: LogFiles
     clock: Clock
     random: Random
-    trace: Trace = field(default_factory=Trace)
-    sizes: Sizes = Sizes()
+    trace: SharedTrace = field(default_factory=SharedTrace)
+    sizes: LogSizes = LogSizes()
 
 
 class Scanned(msgspec.Struct, frozen=True):
     """Rows in the order of their keys. With `has_more`, the range may go on after the last."""
 
-    rows: list[Row]
+    rows: list[LogRow]
     has_more: bool
 
 
-class Tier:
+class LogTier:
     """One node's part of the tier. Methods raise NotReady, and what the archive raises where that must be read."""
 
-    def __init__(self, settings: LogSettings, around: Surroundings) -> None:
+    def __init__(self, settings: LogSettings, around: LogEnvironment) -> None:
         sizes, wal = around.sizes, settings.wal
-        layout = Layout(
+        layout = PageLayout(
             sizes.page_bytes,
             sizes.file_pages,
             settings.pool_bytes,
@@ -85,9 +84,9 @@ class Tier:
         )
         self.settings = settings
         self.around = around
-        self.meter = Meter()
-        self.hot = Hot(around.files, layout, around.clock, self.meter, around.trace)
-        self.cold = Cold(around.archive, around.prefix, around.trace, sizes.cache_bytes)
+        self.meter = LogMeter()
+        self.hot = HotTier(around.files, layout, around.clock, self.meter, around.trace)
+        self.cold = ColdTier(around.archive, around.prefix, around.trace, sizes.cache_bytes)
         self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace)
         self._appender = Appender(around.log, settings.bytes_max)
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -123,7 +122,7 @@ class Tier:
             raise InvalidArgument(f"there is no sequence number {seq} yet; the log ends at {applied}")
         return applied
 
-    async def read(self, key: str, at: int) -> Row | None:
+    async def read(self, key: str, at: int) -> LogRow | None:
         """The newest version of a key up to `at`, which this node has reached (spec: Read). Raises HistoryExpired."""
         row, purged = await self._from_hot(at, lambda engine: engine.read(key, at))
         if row is None and purged:
@@ -146,7 +145,7 @@ class Tier:
         await self._keep(page.rows, purged)
         return page
 
-    async def update(self, key: str, decide: Callable[[Row | None], tuple[bytes | None, T]]) -> tuple[int, T]:
+    async def update(self, key: str, decide: Callable[[LogRow | None], tuple[bytes | None, T]]) -> tuple[int, T]:
         """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and an answer.
 
         It may be called several times. Returns its last answer, and the sequence number at which that took effect.
@@ -186,7 +185,7 @@ class Tier:
         The indexes of the runs are read first, so that new keys can be written while the archive is down.
         """
 
-        def shrink(engine: Engine) -> None:
+        def shrink(engine: HotEngine) -> None:
             began_s = self.around.clock.monotonic_s()
             if engine.purge(archived, self.settings.hot_bytes, heads.stays_hot):
                 self.meter.checkpoint.add(self.around.clock.monotonic_s() - began_s)
@@ -215,7 +214,7 @@ class Tier:
 
     async def _append(self, key: str, read_at: int, value: bytes) -> int:
         token, stripe = int(self.around.random.token()[:15], 16), zlib.crc32(key.encode()) % STRIPES
-        proposal = Proposal(token, stripe, read_at, msgspec.msgpack.encode(Entry(key, read_at, value)))
+        proposal = AppendRequest(token, stripe, read_at, msgspec.msgpack.encode(LogEntry(key, read_at, value)))
         until_s = self.around.clock.monotonic_s() + self.settings.timeout_s / 2
         while (seq := await self._appender.append(proposal)) == FULL:
             if self.around.clock.monotonic_s() >= until_s:
@@ -234,7 +233,7 @@ class Tier:
         if not purged:
             return hot, purged
 
-        async def page_of(rows: AsyncIterator[Row]) -> Scanned:
+        async def page_of(rows: AsyncIterator[LogRow]) -> Scanned:
             page, size_bytes = [], 0
             async for row in rows:
                 page.append(row)
@@ -250,15 +249,15 @@ class Tier:
         rows = [merged[key] for key in sorted(merged)]
         return Scanned(rows[:limit], bool(ends) or len(rows) > limit), purged
 
-    async def _from_hot(self, at: int, look: Callable[[Engine], T]) -> tuple[T, int]:
+    async def _from_hot(self, at: int, look: Callable[[HotEngine], T]) -> tuple[T, int]:
         """What `look` finds, and up to where the hot tier was purged at that instant."""
         found, state = await self.hot.run(lambda engine: (look(engine), engine.state))
         if state.applied < at:
             raise NotReady("the hot tier is being rebuilt")
         return found, state.purged
 
-    async def _keep(self, rows: list[Row], purged: int) -> None:
-        def keep(engine: Engine) -> None:
+    async def _keep(self, rows: list[LogRow], purged: int) -> None:
+        def keep(engine: HotEngine) -> None:
             for row in engine.keep(rows, purged):
                 self.meter.rehydrated_bytes += len(row.value)
                 self.around.trace.emit("Keep", seq=row.seq)
@@ -281,7 +280,7 @@ def _above(prefix: str) -> str | None:
     return prefix[:-1] + chr(ord(prefix[-1]) + 1) if prefix else None
 
 
-def _page(rows: Iterable[Row], limit: int, bytes_max: int) -> Scanned:
+def _page(rows: Iterable[LogRow], limit: int, bytes_max: int) -> Scanned:
     page, size_bytes = [], 0
     for row in rows:
         page.append(row)

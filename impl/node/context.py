@@ -25,7 +25,7 @@ from impl.protocol.rejoining import may_count
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore, ShardStore
 from impl.storage.records import FIRST
-from impl.storage.reserve import Room
+from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
 from impl.trace import Tracer
 
@@ -49,7 +49,7 @@ class NodeContext:
         store: Store,
         directories: Sequence[Path],
         bodies: Disk,
-        room: Room,
+        room: FreeSpace,
         rounds: Rounds,
         record: MembershipRecord,
         tracer: Tracer,

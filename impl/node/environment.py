@@ -13,9 +13,9 @@ from impl.environment import Clock, Disk, Network, Random
 from impl.storage.reserve import Space
 
 if TYPE_CHECKING:
-    from impl.logtier.tier import Surroundings
+    from impl.logtier.tier import LogEnvironment
 
-OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["Surroundings"]]
+OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogEnvironment"]]
 
 
 class HeldLock(Protocol):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from impl.config.tiers import names_a_bucket
 from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
-from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
+from impl.logtier.interface import VIEWPOINT, Viewpoint
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext

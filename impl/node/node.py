@@ -34,7 +34,7 @@ from impl.protocol import events
 from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
-from impl.protocol.read_leases import LEASED
+from impl.protocol.messages import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.protocol.write_ids import Attempt
 

@@ -20,7 +20,7 @@ class Step(msgspec.Struct, frozen=True):
 
     `event` is None for a step that is not traced: a claim that was not taken, as its coordinator then prepares, which
     has events of its own; and a repair or a collection that came too late. `forgets`: only a promise is left of the
-    register (tombstones.py).
+    register (garbage.py).
     """
 
     register: Register

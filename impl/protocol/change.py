@@ -21,7 +21,7 @@ from impl.model import (
     head_of,
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
-from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, Lock, lock_of, may_relock, may_remove
+from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, ObjectLock, lock_of, may_relock, may_remove
 from impl.protocol.write_ids import Attempt, remember
 
 
@@ -92,7 +92,7 @@ class Result(msgspec.Struct, frozen=True):
     head: Head | None
     outcome: Outcome
     applied: Applied | None
-    lock: Lock = NO_LOCK
+    lock: ObjectLock = NO_LOCK
     is_forbidden: bool = False
 
 
@@ -229,7 +229,7 @@ def _recoded(found: Head | None, parts: tuple[PartRef, ...]) -> Head | None:
     return msgspec.structs.replace(found, parts=recoded(found.parts), older=older)
 
 
-def _lock_at_stake(change: Change, found: Head | None) -> Lock:
+def _lock_at_stake(change: Change, found: Head | None) -> ObjectLock:
     """The lock of the version that the change would delete, replace or amend."""
     if found is None or (change.makes and change.versioned):
         return NO_LOCK
@@ -238,7 +238,7 @@ def _lock_at_stake(change: Change, found: Head | None) -> Lock:
     return NO_LOCK if version is None else lock_of(version.attributes)
 
 
-def _passes(change: Change, lock: Lock) -> bool:
+def _passes(change: Change, lock: ObjectLock) -> bool:
     if change.keeps_version:
         return may_relock(lock, lock_of(change.attributes), change.clearance)
     return may_remove(lock, change.clearance)

@@ -51,7 +51,7 @@ class Rumour(msgspec.Struct, frozen=True, array_like=True):
     is_degraded: bool = False
 
 
-class Probe(msgspec.Struct, frozen=True):
+class IndirectProbe(msgspec.Struct, frozen=True):
     """Ask each node in `through` to ping `node`, and to report whether it answered."""
 
     node: str
@@ -69,7 +69,7 @@ class _Other:
         self.suspected_s = 0.0
 
 
-class View:
+class LivenessView:
     """One node's view of the cluster. All times are in seconds, by its own monotonic clock."""
 
     def __init__(self, node: str, incarnation: int, others: Collection[str]) -> None:
@@ -137,7 +137,7 @@ class View:
         if node in self._others:
             self._others[node].is_lost = True
 
-    def tick(self, now_s: float) -> list[Probe]:
+    def tick(self, now_s: float) -> list[IndirectProbe]:
         """Update the view as time passes; returns the probes to send."""
         probes = []
         for node, other in self._others.items():
@@ -153,7 +153,7 @@ class View:
                 other.probed_s = now_s
                 through = self._through(node)
                 if through:
-                    probes.append(Probe(node, through))
+                    probes.append(IndirectProbe(node, through))
         return probes
 
     def _take(self, other: _Other, rumour: Rumour, now_s: float) -> None:

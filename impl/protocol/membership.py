@@ -135,7 +135,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
         return Counter(node for group in self.groups for node in receivers(group))
 
 
-class Agreed(msgspec.Struct, frozen=True, gc=False):
+class AgreedCopy(msgspec.Struct, frozen=True, gc=False):
     """A head that a quorum of a slot's source has accepted at `ballot`, by the `states` that it reported to `read`."""
 
     move: int
@@ -226,16 +226,16 @@ def may_follow_its_end(moving: Membership, other: Membership) -> bool:
     return other.epoch > moving.epoch + 1 or other.placement != moving.placement
 
 
-def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, State], donor: str) -> Agreed | None:
+def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, State], donor: str) -> AgreedCopy | None:
     """The head that `donor` has sent in full, if a quorum of the source agrees on it."""
     whole = states.get(donor)
     if whole is None or not whole.accepted:
         return None
     agreeing = {node: state for node, state in states.items() if state.accepted == whole.accepted}
-    return Agreed(move, read, whole.accepted, whole.head, agreeing) if source.is_quorum(agreeing) else None
+    return AgreedCopy(move, read, whole.accepted, whole.head, agreeing) if source.is_quorum(agreeing) else None
 
 
-def on_copy(register: Register, floor: Register, path: str, agreed: Agreed) -> Step:
+def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) -> Step:
     """Take over a head of a slot that moves here, with the promises of those who agree on it (spec: Copy).
 
     `floor` is what a path without a row has in this slot. Unlike a promise in a row, it does not stand in the way.

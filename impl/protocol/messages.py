@@ -2,11 +2,15 @@
 
 `cause` is the id of the trace event that sent the message ("" without tracing). The receiver's event refers to it,
 which is how the checker orders events of different nodes.
+
+Also the terms of read leases, on which holders and replicas must agree (Leases.tla).
 """
+
+from typing import Final
 
 import msgspec
 
-from impl.model import Ballot, Head, Quarantine
+from impl.model import BUCKETS_START, CONTROL_START, UPLOADS_START, Ballot, Head, Quarantine
 
 
 class Prepare(msgspec.Struct, frozen=True, tag="prepare", array_like=True):
@@ -98,3 +102,11 @@ FAILURE_REASONS = ("disk_full", "io_error", "overloaded", "draining", "not_found
 
 Request = Prepare | Accept | Read
 Reply = State | Refusal | Failure
+
+
+LEASE_S: Final = 1.0
+"""How long a holder may rely on a read, from before it asked."""
+GRANT_MS: Final = 1100
+"""How long a replica waits for a holder that does not answer. The difference allows for clocks of different rates."""
+LEASED: Final = (BUCKETS_START, CONTROL_START, UPLOADS_START)
+"""The prefixes of the registers that are leased: many requests read them, and few change them."""

@@ -16,7 +16,7 @@ Hold = Literal["ON", "OFF"]
 _LOCK: Final = STATE_START + "lock"
 
 
-class Lock(msgspec.Struct, frozen=True):
+class ObjectLock(msgspec.Struct, frozen=True):
     """A retention in `mode` until a time since the epoch, and a legal hold. None: it was never set."""
 
     mode: Mode | None = None
@@ -24,7 +24,7 @@ class Lock(msgspec.Struct, frozen=True):
     hold: Hold | None = None
 
 
-NO_LOCK: Final = Lock()
+NO_LOCK: Final = ObjectLock()
 
 
 class Clearance(msgspec.Struct, frozen=True):
@@ -56,31 +56,31 @@ def quorum_time(own_ms: int, others_ms: Sequence[int], nodes: int) -> QuorumTime
     return QuorumTime(clocks[-majority], max(own_ms, clocks[majority - 1]))
 
 
-def may_remove(lock: Lock, clearance: Clearance) -> bool:
+def may_remove(lock: ObjectLock, clearance: Clearance) -> bool:
     """May a version with this lock be deleted or replaced? (spec: MayRemove)"""
     return lock.hold != "ON" and not _binds(lock, clearance)
 
 
-def may_relock(old: Lock, new: Lock, clearance: Clearance) -> bool:
+def may_relock(old: ObjectLock, new: ObjectLock, clearance: Clearance) -> bool:
     """May one lock replace another? A retention that binds can only be extended. (spec: MayRelock)"""
     return not _binds(old, clearance) or (new.mode == old.mode and new.until_ms >= old.until_ms)
 
 
-def lock_of(attributes: Attributes) -> Lock:
+def lock_of(attributes: Attributes) -> ObjectLock:
     """The lock of a version with these attributes."""
     text = attribute(attributes, _LOCK)
     if not text:
         return NO_LOCK
     mode, until_ms, hold = text.split(",")
-    return Lock(cast(Mode, mode) or None, int(until_ms), cast(Hold, hold) or None)
+    return ObjectLock(cast(Mode, mode) or None, int(until_ms), cast(Hold, hold) or None)
 
 
-def with_lock(attributes: Attributes, lock: Lock) -> Attributes:
+def with_lock(attributes: Attributes, lock: ObjectLock) -> Attributes:
     """The attributes with the lock replaced."""
     text = "" if lock == NO_LOCK else f"{lock.mode or ''},{lock.until_ms},{lock.hold or ''}"
     return with_attribute(attributes, _LOCK, text)
 
 
-def _binds(lock: Lock, clearance: Clearance) -> bool:
+def _binds(lock: ObjectLock, clearance: Clearance) -> bool:
     is_bypassed = clearance.bypass and lock.mode == "GOVERNANCE"
     return lock.mode is not None and clearance.time_ms < lock.until_ms and not is_bypassed

@@ -17,7 +17,7 @@ Copy = tuple[str, int]
 """One copy of a shard: its node, and its index in the stripe."""
 
 
-class Plan(NamedTuple):
+class StripePlan(NamedTuple):
     """How a stripe gets to its homes: it ends as `target` once `missing` is stored, and `surplus` is deleted."""
 
     target: tuple[Copy, ...]
@@ -91,7 +91,7 @@ def sources(code: Code, wanted: Collection[int], available: Collection[int]) -> 
     return chosen if is_decodable(code, chosen) else None
 
 
-def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> Plan:
+def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> StripePlan:
     """The fewest shards to store, so that each of `homes` has a different one.
 
     A shard that is at one of them stays, whatever its index: so a change of one home moves one shard. Of a stripe that
@@ -109,8 +109,8 @@ def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> Plan:
     missing = tuple(copy for copy in target if copy not in copies)
     left = {index for _, index in copies}
     if not is_decodable(code, left):
-        return Plan(target, tuple(copy for copy in missing if copy[1] in left), ())
-    return Plan(target, missing, tuple(sorted(copy for copy in copies if copy not in target)))
+        return StripePlan(target, tuple(copy for copy in missing if copy[1] in left), ())
+    return StripePlan(target, missing, tuple(sorted(copy for copy in copies if copy not in target)))
 
 
 def _matching(homes: Sequence[str], copies: Collection[Copy]) -> dict[int, int]:

@@ -44,12 +44,12 @@ from impl.server.server import Environment, Server, start_server
 from impl.server.start import NodeConfig
 from impl.server.stopping import RESTART, StopSignals, first_of
 from impl.services.jobs.delivery_client import RealDeliveryClient
-from impl.storage.layout import Lock, replacement
+from impl.storage.layout import DirectoryLock, replacement
 from impl.storage.reserve import RealSpace
 from impl.workers.pool import WorkerPool
 
 if TYPE_CHECKING:
-    from impl.logtier.tier import Surroundings
+    from impl.logtier.tier import LogEnvironment
 
 RELAY_CONCURRENCY = 32
 YOUNG_OBJECTS_MAX = 10_000
@@ -105,7 +105,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
     """The clock, randomness, disks and network of this machine. Links to other nodes use `peer_tls`."""
     clock, random, disk = RealClock(), RealRandom(), RealDisk()
 
-    async def open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "Surroundings":
+    async def open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
         from impl.logtier.opening import open_tier  # late: most nodes have no log
 
         return await open_tier(settings, node_id, locks, clock, random)
@@ -117,7 +117,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
         network=RealNetwork(peer_tls),
         disk_at=lambda directory: disk,
         space_at=RealSpace,
-        lock=Lock,
+        lock=DirectoryLock,
         open_archive=lambda settings, was_there: open_archive(settings, was_there, clock, random, disk),
         open_log_tier=open_log_tier,
     )

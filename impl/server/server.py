@@ -64,8 +64,8 @@ from impl.server.stopping import StopSignals, first_of
 from impl.services.admin.audit_log import AuditLog
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
-from impl.services.volumes.log.trace import Trace
 from impl.services.volumes.service import VolumeService
+from impl.trace import SharedTrace
 from impl.workers.pool import Workers
 
 log = structlog.get_logger("amberio")
@@ -275,10 +275,10 @@ class Server(Collector):
         address = addresses(self._config.settings, self.runtime.node.membership(), [node_id])[node_id]
         return await self._environment.relay(Address(*address), body)
 
-    def _volume_trace(self) -> Trace | None:
+    def _volume_trace(self) -> SharedTrace | None:
         if (file := self._config.settings.volumes.trace_file) is None:
             return None
         try:
-            return Trace(self._environment.node.disk.open_to_append(file).write, self._config.me.node_id)
+            return SharedTrace(self._environment.node.disk.open_to_append(file).write, self._config.me.node_id)
         except OSError as error:
             raise ConfigError(f"volumes.trace_file is {file}: {error.strerror}; name a writable file") from None

@@ -112,7 +112,7 @@ class DiskState(msgspec.Struct, frozen=True):
         )
 
 
-class Scan(msgspec.Struct, frozen=True):
+class DiskScan(msgspec.Struct, frozen=True):
     """The arguments of `Queries.scan`, and what bounds its answer.
 
     The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
@@ -190,7 +190,7 @@ class View(Protocol):
         """The registers of one slot, without bodies, in order."""
         ...
 
-    def scan(self, scan: Scan) -> tuple[Rows, int]:
+    def scan(self, scan: DiskScan) -> tuple[Rows, int]:
         """A page for a list, and the number of the last event of the same commit; 0 if no event is stored."""
         ...
 

@@ -15,48 +15,50 @@ from typing import Final
 from impl.environment import Disk
 from impl.errors import ConfigError
 from impl.storage.engine import Engine
-from impl.storage.files import Files
+from impl.storage.files import FilesBackend
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.layout import DATABASE
-from impl.storage.memory import Budget, Memory
+from impl.storage.memory import MemoryEngine, MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 
 
 @dataclass(frozen=True)
-class Opening:
+class EngineOptions:
     """With what an engine is opened. `budget` is for what it keeps in memory instead of on the disk."""
 
     disk: Disk
-    budget: Budget
+    budget: MemoryQuota
     may_migrate: bool = True
 
 
 @dataclass(frozen=True)
-class Kind:
+class EngineType:
     """An engine. It lives at `place` in a data directory, and in the files beside it that have these `suffixes`.
 
     Unless it `is_durable`, each start finds it empty, and the parts of bodies are in memory, too.
     """
 
     place: str
-    open: Callable[[Path, Opening], Engine]
+    open: Callable[[Path, EngineOptions], Engine]
     suffixes: tuple[str, ...] = ()
     is_durable: bool = True
 
 
-def _sqlite(file: Path, opening: Opening) -> Engine:
+def _sqlite(file: Path, opening: EngineOptions) -> Engine:
     disk = opening.disk
     return Sqlite(file, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=opening.may_migrate)
 
 
-ENGINES: Final[Mapping[str, Kind]] = {
-    "sqlite": Kind(DATABASE, _sqlite, suffixes=("-wal", "-shm")),
-    "memory": Kind("incarnation", lambda file, opening: Memory(file, opening.disk, opening.budget), is_durable=False),
-    "files": Kind("files", lambda directory, opening: KeyValueEngine(Files(directory, opening.disk))),
+ENGINES: Final[Mapping[str, EngineType]] = {
+    "sqlite": EngineType(DATABASE, _sqlite, suffixes=("-wal", "-shm")),
+    "memory": EngineType(
+        "incarnation", lambda file, opening: MemoryEngine(file, opening.disk, opening.budget), is_durable=False
+    ),
+    "files": EngineType("files", lambda directory, opening: KeyValueEngine(FilesBackend(directory, opening.disk))),
 }
 
 
-def open_engine(name: str, directory: Path, opening: Opening) -> Engine:
+def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
     """Open an engine in a data directory; raises Damaged, DiskFull, ConfigError.
 
     The directory must not hold the data of another engine: it would look empty now, and be an old copy later.

@@ -67,7 +67,7 @@ def key_of(name: str) -> str | None:
         return None
 
 
-class Files:
+class FilesBackend:
     """Implements `keyvalue.backend.Backend`, which documents it. Raises Damaged, ConfigError, DiskFull."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:

@@ -43,14 +43,14 @@ def replacement(*directories: Path) -> str:
     )
 
 
-class PartPlaces(Protocol):
+class PartLayout(Protocol):
     """Where the parts of each slot are stored; a part that is moved aside stays on its disk."""
 
     def parts(self, slot: int) -> Path: ...
     def corrupt(self, slot: int, digest: str) -> Path: ...
 
 
-class Layout:
+class DiskLayout:
     """Paths within one data directory."""
 
     def __init__(self, directory: Path) -> None:
@@ -75,7 +75,7 @@ class MultiDiskLayout:
     """Where parts are on a node with several disks; `directories[slot]` is the data directory of the slot's disk."""
 
     def __init__(self, directories: Sequence[Path]) -> None:
-        self._layouts = {directory: Layout(directory) for directory in directories}
+        self._layouts = {directory: DiskLayout(directory) for directory in directories}
         self._directories = tuple(directories)
 
     def parts(self, slot: int) -> Path:
@@ -85,7 +85,7 @@ class MultiDiskLayout:
         return self._layouts[self._directories[slot]].corrupt(slot, digest)
 
 
-class Lock:
+class DirectoryLock:
     """Keeps other processes out of the directory until it is released or the process ends."""
 
     def __init__(self, directory: Path) -> None:

@@ -1,4 +1,8 @@
-"""What the scans of all engines share: their limits, how pages are merged, and what a list leaves out of a register."""
+"""What the scans of all engines share: their limits, how pages are merged, and what a list leaves out of a register.
+
+A page that an engine has read in bulk (`model.Packed`) is decoded last, once, and only as far as needed: making
+Python objects for each key is most of what a list costs.
+"""
 
 from bisect import bisect_right
 from collections.abc import Sequence

@@ -21,7 +21,7 @@ ENTRY_BYTES: Final = 500
 """The estimated size of a record or a file beside its key and value: Python's objects, and the indexes."""
 
 
-class Budget:
+class MemoryQuota:
     """The bytes that a node may keep in memory. Thread-safe. Implements `reserve.Space`, so deletes always fit."""
 
     def __init__(self, total_bytes: int) -> None:
@@ -59,7 +59,7 @@ class Budget:
 class Dictionary:
     """Implements `keyvalue.backend.Backend`, which documents it, but for durability."""
 
-    def __init__(self, place: Path, budget: Budget) -> None:
+    def __init__(self, place: Path, budget: MemoryQuota) -> None:
         self.place = place
         self._budget = budget
         self._values: dict[str, bytes] = {}
@@ -92,10 +92,10 @@ class Dictionary:
         return None
 
 
-class Memory(KeyValueEngine):
+class MemoryEngine(KeyValueEngine):
     """An empty engine, whose count of starts is in `file` on `disk`. Raises ConfigError."""
 
-    def __init__(self, file: Path, disk: Disk, budget: Budget) -> None:
+    def __init__(self, file: Path, disk: Disk, budget: MemoryQuota) -> None:
         super().__init__(Dictionary(file, budget))
         self._disk = disk
         try:
@@ -120,7 +120,7 @@ class MemoryDisk:
     vfs: str | None = None
     log_pages_max: int | None = None
 
-    def __init__(self, budget: Budget) -> None:
+    def __init__(self, budget: MemoryQuota) -> None:
         self._budget = budget
         self._directories: dict[Path, dict[str, bytes]] = {}
         self._lock = threading.RLock()

@@ -2,6 +2,11 @@
 
 Storing, reading or holding a part keeps it from being collected (`uses.py`), however old it is. Blocking work runs on a
 few dedicated threads, so that the event loop never waits for the disk.
+
+Verifying a few bytes of a part against its SHA-256 means reading all 8 MiB. That is done once. From then on, a read
+fetches only the blocks that it needs, and compares their XXH3 (`BlockChecksums`), which is twenty times as fast.
+
+The shards of stripes are stored beside the parts of their slot, in the same way (`ShardStore`).
 """
 
 import asyncio
@@ -25,7 +30,7 @@ from impl import metrics
 from impl.bodies import shard
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
-from impl.storage.layout import STRIPING, PartPlaces
+from impl.storage.layout import STRIPING, PartLayout
 from impl.storage.uses import Part, Uses
 
 THREADS: Final = 4
@@ -41,7 +46,7 @@ class PartStore(Collector):
 
     def __init__(
         self,
-        layout: PartPlaces,
+        layout: PartLayout,
         disk: Disk,
         has_free_space: Callable[[int], bool] = lambda _: True,
     ) -> None:
@@ -308,7 +313,7 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
 
 
 class _Beside:
-    def __init__(self, places: PartPlaces) -> None:
+    def __init__(self, places: PartLayout) -> None:
         self._places = places
         self.corrupt = places.corrupt
 
@@ -321,7 +326,7 @@ class ShardStore(PartStore):
 
     is_name = shard.NAME.fullmatch
 
-    def __init__(self, places: PartPlaces, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
+    def __init__(self, places: PartLayout, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
         super().__init__(_Beside(places), disk, has_free_space)
         self._marker = places.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None

@@ -18,7 +18,7 @@ import msgspec
 from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
 from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
-from impl.storage.engine import Batch, CorruptRow, CorruptRows, Loaded, Scan, View
+from impl.storage.engine import Batch, CorruptRow, CorruptRows, DiskScan, Loaded, View
 from impl.storage.listing import SCAN_BYTES_MAX, merged, unpacked
 
 K = TypeVar("K")
@@ -78,11 +78,15 @@ class Queries:
         Without `with_tombstones`, only the ballots of those deletions are included that may not be on a write quorum.
         Registers may then lack all but the accepted ballot and head; without `with_heads`, the head, too.
         """
-        return await self._scan(Scan(prefix, after, limit, with_older, with_tombstones, with_heads, *self._bounds()))
+        return await self._scan(
+            DiskScan(prefix, after, limit, with_older, with_tombstones, with_heads, *self._bounds())
+        )
 
     async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
         """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
-        return await self._scan(Scan(prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True))
+        return await self._scan(
+            DiskScan(prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True)
+        )
 
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
@@ -190,10 +194,10 @@ class Queries:
         return max(await self._disks.gather(_check_file(disk, first, count) for disk in self._disks.serving))
 
     def _bounds(self) -> tuple[int, bool]:
-        """`Scan.bytes_max` and `Scan.may_skip` for each disk; together their pages are one response."""
+        """`DiskScan.bytes_max` and `DiskScan.may_skip` for each disk; together their pages are one response."""
         return SCAN_BYTES_MAX // len(self._disks.all), self._options.is_only_copy()
 
-    async def _scan(self, scan: Scan) -> Rows:
+    async def _scan(self, scan: DiskScan) -> Rows:
         async def of_disk(disk: DataDisk) -> Rows:
             rows, last = await disk.query(lambda view: view.scan(scan))
             return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((disk.number, last),))

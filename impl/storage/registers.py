@@ -25,8 +25,7 @@ from impl.errors import AmberioError, Overloaded, RegisterLost, as_ours
 from impl.model import NO_BALLOT, UNPROMISED, Register
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
-from impl.storage.backlog import Backlog
-from impl.storage.cache import Cache
+from impl.storage.cache import Backlog, RegisterCache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
@@ -77,7 +76,7 @@ class Registers(Collector):
         self._slot_of = options.slot_of
         # for each slot in which something was forgotten: the register of a path without a row
         self._floors = {slot: floor for disk in disks.all for slot, floor in disk.state.floors.items()}
-        self._cache = Cache(options.cache_bytes)
+        self._cache = RegisterCache(options.cache_bytes)
         self._in_flight: dict[str, _Flight] = {}
         # registers whose rows are corrupt: this node does not vote on them until they are recovered (spec: Rejoin)
         self._lost: dict[str, RegisterLost] = {}

@@ -147,7 +147,7 @@ class Reserve:
         return not self._is_whole or free_bytes < FULL_SHARE * wanted_bytes
 
 
-class Room(Collector):
+class FreeSpace(Collector):
     """Which disks of a node are full, by their numbers."""
 
     def __init__(self, reserves: Mapping[int, Reserve]) -> None:

@@ -12,13 +12,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from impl.archive.bucket import Condition
 from impl.archive.directory import DirectoryBucket, open_directory
-from impl.archive.interface import Archive
+from impl.archive.interface import Archive, ArchiveCondition
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.archive.s3 import S3Bucket, open_s3
-from impl.archive.tree import About, Tree
+from impl.archive.tree import ArchiveTree, ObjectMetadata
 from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ArchiveUnavailable
@@ -30,8 +29,8 @@ from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 Result = TypeVar("Result")
 PART_BYTES = 64
-LIMITS = Limits(part_bytes=PART_BYTES)
-PERSISTENT = Limits(part_bytes=PART_BYTES, attempts_max=3, retry_budget=10_000, failures_max=100, attempt_s=5)
+LIMITS = ArchiveLimits(part_bytes=PART_BYTES)
+PERSISTENT = ArchiveLimits(part_bytes=PART_BYTES, attempts_max=3, retry_budget=10_000, failures_max=100, attempt_s=5)
 IMPATIENT = replace(PERSISTENT, backoff_s=0.0, failures_max=1_000_000)
 TROUBLE = Faults(throttle=0.1, fail=0.1, lose=0.15, slow_s=0.2)
 MEMORY = Path("/dev/shm")
@@ -63,14 +62,14 @@ def in_directory() -> Iterator[Opened]:
         runner.run(archive.close())
 
 
-class Forgetful(Tree):
+class Forgetful(ArchiveTree):
     """Every other write is carried out, but its answer is lost: the archive repeats it."""
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, RealDisk(), RealRandom())
         self._writes = 0
 
-    def commit(self, about: About, condition: Condition) -> None:
+    def commit(self, about: ObjectMetadata, condition: ArchiveCondition) -> None:
         super().commit(about, condition)
         self._forget()
 
@@ -96,7 +95,7 @@ def in_forgetful_directory() -> Iterator[Opened]:
 
 
 @contextmanager
-def simulated(faults: Faults | None = None, limits: Limits = LIMITS, seed: int = 0) -> Iterator[Opened]:
+def simulated(faults: Faults | None = None, limits: ArchiveLimits = LIMITS, seed: int = 0) -> Iterator[Opened]:
     loop = SimLoop()
     bucket = SimBucket(loop, random.Random(seed))
     archive = RemoteArchive(bucket.access("n1"), limits, SimClock(loop), SimRandom(random.Random(seed)))
@@ -112,7 +111,7 @@ def simulated(faults: Faults | None = None, limits: Limits = LIMITS, seed: int =
 
 
 @contextmanager
-def in_s3(moto: Moto, limits: Limits = LIMITS) -> Iterator[Opened]:
+def in_s3(moto: Moto, limits: ArchiveLimits = LIMITS) -> Iterator[Opened]:
     with asyncio.Runner() as runner:
         archive = runner.run(open_moto(moto, limits))
         yield Opened(archive, runner.run, can_replace_parts_if_match=False, can_have_any_key=False)
@@ -132,12 +131,14 @@ def in_own_server(nodes: S3Nodes) -> Iterator[Opened]:
         read_s=30,
     )
     with asyncio.Runner() as runner:
-        archive = runner.run(open_s3(settings, RealClock(), RealRandom(), Limits()))  # no part is below 5 MiB there
+        archive = runner.run(
+            open_s3(settings, RealClock(), RealRandom(), ArchiveLimits())
+        )  # no part is below 5 MiB there
         yield Opened(archive, runner.run)
         runner.run(archive.close())
 
 
-async def open_moto(moto: Moto, limits: Limits = LIMITS) -> RemoteArchive:
+async def open_moto(moto: Moto, limits: ArchiveLimits = LIMITS) -> RemoteArchive:
     """Open an archive in a new bucket."""
     name = f"bucket-{next(_buckets)}"
     await asyncio.to_thread(moto.client.create_bucket, Bucket=name)

@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, assume, event, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
-from impl.archive.interface import METADATA_BYTES_MAX, Archive, Archived, Listed
+from impl.archive.interface import METADATA_BYTES_MAX, Archive, ArchivedObject, ArchiveEntry
 from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
@@ -262,7 +262,7 @@ class Conformance(RuleBasedStateMachine):
         limit=st.sampled_from((1, 2, 3, 1000)),
     )
     def list(self, prefix: str, limit: int) -> None:
-        listed: list[Listed] = []
+        listed: list[ArchiveEntry] = []
         token: str | None = None
         while True:
             page = self.run(self.archive.list(prefix, token, limit))
@@ -283,7 +283,7 @@ class Conformance(RuleBasedStateMachine):
 
     async def read(
         self, key: str, start: int, stop: int | None, if_match: str | None
-    ) -> tuple[Archived, int, int, bytes]:
+    ) -> tuple[ArchivedObject, int, int, bytes]:
         fetched = await self.archive.get(key, start, stop, if_match=if_match)
         pieces = [piece async for piece in fetched.chunks]
         assert all(0 < len(piece) <= PART_BYTES for piece in pieces)
@@ -296,7 +296,7 @@ class Conformance(RuleBasedStateMachine):
         except NotInArchive:
             return None
 
-    def see(self, key: str, about: Archived | Listed | Exception | None, body: bytes | None = None) -> None:
+    def see(self, key: str, about: ArchivedObject | ArchiveEntry | Exception | None, body: bytes | None = None) -> None:
         """Record what is there: it must be one of the possible objects, and is the only one from now on."""
         if isinstance(about, Exception):
             return
@@ -353,12 +353,12 @@ def is_guessed(kept: Kept | None, conditions: dict[str, Any]) -> bool:
     return "if_match" in conditions and kept is not None and kept.etag is None
 
 
-def is_seen(kept: Kept | None, about: Archived | Listed | None, body: bytes | None) -> bool:
+def is_seen(kept: Kept | None, about: ArchivedObject | ArchiveEntry | None, body: bytes | None) -> bool:
     if kept is None or about is None:
         return kept is about is None
     if kept.etag not in (None, about.etag) or len(kept.body) != about.size_bytes or about.modified_at_ms <= 0:
         return False
-    if isinstance(about, Listed):
+    if isinstance(about, ArchiveEntry):
         return True
     expected = (kept.content_type, kept.metadata, sha256(kept.body) if kept.has_digest else None)
     return expected == (about.content_type, about.metadata, about.sha256) and body in (None, kept.body)

@@ -16,7 +16,7 @@ import pytest
 from impl import metrics
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.archive.s3 import open_s3
 from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealRandom
@@ -37,7 +37,7 @@ from tracegen.backends.spawning import free_ports
 pytestmark = pytest.mark.gate
 
 PART_BYTES = 100
-LIMITS = Limits(part_bytes=PART_BYTES, backoff_s=0.001, backoff_max_s=0.01, failures_max=1_000_000, attempt_s=20)
+LIMITS = ArchiveLimits(part_bytes=PART_BYTES, backoff_s=0.001, backoff_max_s=0.01, failures_max=1_000_000, attempt_s=20)
 ONCE = replace(LIMITS, attempts_max=1)
 LARGE = bytes(range(250)) * 2
 LARGE_PARTS = 5

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from impl import metrics
-from impl.logtier.reseeding import ERA
+from impl.logtier.heads import ERA
 from impl.tests.moved import assert_moved
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged, contents, seq_of

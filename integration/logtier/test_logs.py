@@ -11,21 +11,21 @@ from impl.environment import RealClock
 from impl.errors import LogUnavailable
 from impl.logtier.log import remote
 from impl.logtier.log.file import FileLog
-from impl.logtier.log.interface import BLIND, CONFLICT, FULL, Fetched, Log, Marks, Proposal
+from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks, OrderedLog
 from impl.logtier.log.redis import RedisLog
 from impl.logtier.log.remote import LogServer, RemoteLog
 from impl.storage.log.files import RealFiles
 from integration.support.registries import redis_server
 
 ROOM = 10**6
-Story = Callable[[Log], Awaitable[None]]
+Story = Callable[[OrderedLog], Awaitable[None]]
 every_backend = pytest.mark.parametrize("backend", ["file", "server", pytest.param("redis", marks=pytest.mark.gate)])
 
 
 @contextlib.asynccontextmanager
-async def opened(backend: str, directory: Path, secret: str = "secret") -> AsyncIterator[Log]:
+async def opened(backend: str, directory: Path, secret: str = "secret") -> AsyncIterator[OrderedLog]:
     async with contextlib.AsyncExitStack() as stack:
-        log: Log
+        log: OrderedLog
         if backend == "redis":
             (directory / "redis.log").unlink(missing_ok=True)
             server = stack.enter_context(redis_server(directory, "--appendonly", "yes", "--appendfsync", "always"))
@@ -52,8 +52,8 @@ def play(backend: str, directory: Path, *stories: Story) -> None:
     asyncio.run(run())
 
 
-def blind(*tokens: int) -> list[Proposal]:
-    return [Proposal(token, 0, BLIND, b"payload %d" % token) for token in tokens]
+def blind(*tokens: int) -> list[AppendRequest]:
+    return [AppendRequest(token, 0, BLIND, b"payload %d" % token) for token in tokens]
 
 
 @every_backend
@@ -62,7 +62,7 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
 ) -> None:
     token = 2**62 + 1
 
-    async def write(log: Log) -> None:
+    async def write(log: OrderedLog) -> None:
         assert await log.append(blind(1, 2), ROOM) == [1, 2]
         assert await log.append(blind(token, 4, 5), ROOM) == [3, 4, 5]
         assert (await log.trim(5)).trimmed == 0
@@ -71,16 +71,16 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
         await log.trim(5)
         await asyncio.sleep(0.01)
 
-    async def read(log: Log) -> None:
-        marks = Marks(last=5, lwm=3, trimmed=3, term=1, size_bytes=18)
-        assert await log.fetch(3, ROOM) == Fetched(marks, token, [(4, b"payload 4"), (5, b"payload 5")])
-        assert await log.fetch(4, 0) == Fetched(marks, 4, [])
-        assert await log.fetch(2, ROOM) == await log.fetch(6, ROOM) == Fetched(marks, 0, [])
+    async def read(log: OrderedLog) -> None:
+        marks = LogWatermarks(last=5, lwm=3, trimmed=3, term=1, size_bytes=18)
+        assert await log.fetch(3, ROOM) == FetchedEntries(marks, token, [(4, b"payload 4"), (5, b"payload 5")])
+        assert await log.fetch(4, 0) == FetchedEntries(marks, 4, [])
+        assert await log.fetch(2, ROOM) == await log.fetch(6, ROOM) == FetchedEntries(marks, 0, [])
         assert await log.elect("b", 60) == 2
         assert (await log.release(99)).lwm == 5
         await log.trim(5)
 
-    async def go_on(log: Log) -> None:
+    async def go_on(log: OrderedLog) -> None:
         assert await log.append(blind(6), ROOM) == [6]
         assert (await log.fetch(5, ROOM)).previous == 5
 
@@ -89,18 +89,18 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
 
 @every_backend
 def test_an_entry_is_taken_only_if_its_writer_has_read_the_last_of_its_stripe(backend: str, tmp_path: Path) -> None:
-    def of(stripe: int, read_at: int) -> Proposal:
-        return Proposal(1, stripe, read_at, b"x")
+    def of(stripe: int, read_at: int) -> AppendRequest:
+        return AppendRequest(1, stripe, read_at, b"x")
 
-    async def first(log: Log) -> None:
+    async def first(log: OrderedLog) -> None:
         assert await log.append([of(7, 0), of(7, 0), of(8, 0), of(9, 1)], ROOM) == [1, CONFLICT, 2, CONFLICT]
 
-    async def second(log: Log) -> None:
+    async def second(log: OrderedLog) -> None:
         assert await log.append([of(8, 1), of(7, 1)], ROOM) == [CONFLICT, 3]
         await log.release(3)
         await log.trim(3)
 
-    async def third(log: Log) -> None:
+    async def third(log: OrderedLog) -> None:
         assert await log.append([of(7, 2), of(7, 3)], ROOM) == [CONFLICT, 4]
 
     play(backend, tmp_path, first, second, third)
@@ -108,7 +108,7 @@ def test_an_entry_is_taken_only_if_its_writer_has_read_the_last_of_its_stripe(ba
 
 @every_backend
 def test_a_full_log_has_room_again_once_it_is_trimmed(backend: str, tmp_path: Path) -> None:
-    async def story(log: Log) -> None:
+    async def story(log: OrderedLog) -> None:
         assert [await log.append(blind(token), 10) for token in (1, 2, 3)] == [[1], [2], [FULL]]
         await log.release(1)
         await log.trim(1)
@@ -119,7 +119,7 @@ def test_a_full_log_has_room_again_once_it_is_trimmed(backend: str, tmp_path: Pa
 
 @every_backend
 def test_a_lease_has_one_holder_and_a_subscriber_wakes_for_an_entry(backend: str, tmp_path: Path) -> None:
-    async def story(log: Log) -> None:
+    async def story(log: OrderedLog) -> None:
         assert [await log.elect(name, 60) for name in "aba"] == [1, 0, 1]
         waiting = asyncio.create_task(log.wait(0, 600))
         await log.wait(0, 0.05)
@@ -132,10 +132,10 @@ def test_a_lease_has_one_holder_and_a_subscriber_wakes_for_an_entry(backend: str
 
 @every_backend
 def test_only_an_empty_log_can_be_seeded(backend: str, tmp_path: Path) -> None:
-    async def seed(log: Log) -> None:
+    async def seed(log: OrderedLog) -> None:
         assert [await log.seed(seq, 5, 9) for seq in (2 * 10**15, 1)] == [True, False]
 
-    async def use(log: Log) -> None:
+    async def use(log: OrderedLog) -> None:
         assert await log.append(blind(1), ROOM) == [2 * 10**15 + 1]
         assert (await log.fetch(2 * 10**15, ROOM)).previous == 5
         assert await log.elect("a", 1) == 10
@@ -147,11 +147,11 @@ def test_only_an_empty_log_can_be_seeded(backend: str, tmp_path: Path) -> None:
     ("offset", "rot"), [(20, b"?"), (8, b"\1"), (11, b"\x7f"), (8, bytes(20))], ids=["body", "short", "long", "zeros"]
 )
 def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path, offset: int, rot: bytes) -> None:
-    async def write(log: Log) -> None:
+    async def write(log: OrderedLog) -> None:
         await log.append(blind(1), ROOM)
         await log.append(blind(2), ROOM)
 
-    async def read(log: Log) -> None:
+    async def read(log: OrderedLog) -> None:
         with pytest.raises(LogUnavailable, match="bad record"):
             await log.fetch(0, ROOM)
 

@@ -11,7 +11,7 @@ import pytest
 
 from impl.errors import AmberioError, DiskFull
 from impl.storage.sqlite import database, migrate
-from impl.storage.tests.old import OLD, make_old, old_registers, old_rows
+from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_rows
 from impl.storage.tests.rig import view_of
 from integration.support.cluster import Nodes, running
 from tracegen.backends.sim.vfs import SimDisk

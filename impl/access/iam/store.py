@@ -33,7 +33,7 @@ _SNAPSHOT: Final = msgspec.json.Decoder(dict[str, AnyRecord])
 _JOURNAL: Final = msgspec.json.Decoder(dict[str, AnyRecord | None])
 
 
-class Registers(cluster_keys.Registers, Protocol):
+class Registers(cluster_keys.KeyRegisters, Protocol):
     """What the store needs of a node."""
 
     async def store(self, path: str, body: WholeBody) -> Stored: ...

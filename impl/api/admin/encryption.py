@@ -6,7 +6,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.environment import Clock
-from impl.keys.cluster_keys import State, Use
+from impl.keys.cluster_keys import KeyUse, State
 from impl.services.encryption.rotation import Rotation
 
 ShownState = State | Literal["unused", "needed for history"]
@@ -78,7 +78,7 @@ class EncryptionAdmin:
         await self._rotation.abandon(asked.key_id)
         return await self.keys()
 
-    def _state(self, use: Use) -> ShownState:
+    def _state(self, use: KeyUse) -> ShownState:
         """A log's entries cannot be resealed, so they need a retired key until they expire."""
         is_in_log = self._history_s and self._clock.now_ms() < use.retired_ms + 1000 * self._history_s
         return "needed for history" if is_in_log else use.state

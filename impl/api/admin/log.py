@@ -7,7 +7,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.errors import InvalidArgument, NeverWritten
-from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
+from impl.logtier.interface import DrillReport, LogStatus, Rehydrated, Restored
 from impl.model import LOGS_START
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION

@@ -6,14 +6,13 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
-from impl.services.volumes import deltas
 from impl.services.volumes.catalog import Qos, Snapshot, Volume
 from impl.services.volumes.collector import Collected
 from impl.services.volumes.log import cleaning
 from impl.services.volumes.log.journal import Journal
-from impl.services.volumes.log.objects import EMPTY, Objects
-from impl.services.volumes.log.store import each
-from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.log.objects import EMPTY, VolumeObjects, each
+from impl.services.volumes.log.tree import ExtentMap
+from impl.services.volumes.operations import Delta, DeltaPiece, apply_delta, delta_of
 from impl.services.volumes.service import VolumeService
 
 _SNAPSHOT: Final = "/volumes/{volume}/snapshots/{snapshot}"
@@ -70,7 +69,7 @@ class WantedDelta(OfSnapshot, frozen=True):
 class NewPieces(OfVolume, frozen=True):
     """What to write."""
 
-    pieces: list[deltas.Piece]
+    pieces: list[DeltaPiece]
 
 
 class VolumeView(msgspec.Struct, frozen=True):
@@ -190,7 +189,7 @@ class VolumesAdmin:
     async def write(self, asked: NewPieces) -> OfVolume:
         """Write to a volume, durably."""
         async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
-            await deltas.apply(disk, asked.pieces)
+            await apply_delta(disk, asked.pieces)
         return OfVolume(asked.volume)
 
     @endpoint("GET", "/volumes/{volume}/statistics", "GetVolumeStatistics")
@@ -248,12 +247,14 @@ class VolumesAdmin:
         return await self._view(await self._operations.roll_back(asked.volume, asked.snapshot))
 
     @endpoint("GET", _SNAPSHOT + "/delta", "ReadSnapshot")  # not Get…, which read-only administrators may all call
-    async def read(self, asked: WantedDelta) -> deltas.Delta:
+    async def read(self, asked: WantedDelta) -> Delta:
         """A snapshot's content, or its difference from another one, a page at a time."""
         volume = await self._volume(asked)
         snapshot = await self._catalog.snapshot(volume, asked.snapshot)
         since = EMPTY if asked.since is None else (await self._catalog.snapshot(volume, asked.since)).root
-        return await deltas.delta_of(Tree(Objects(self._catalog.backing, volume.home)), since, snapshot, asked.start)
+        return await delta_of(
+            ExtentMap(VolumeObjects(self._catalog.backing, volume.home)), since, snapshot, asked.start
+        )
 
     async def _volume(self, asked: OfVolume) -> Volume:
         return (await self._catalog.read())[asked.volume]

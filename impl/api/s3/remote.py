@@ -18,7 +18,7 @@ from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart, Tag
 from impl.config.apis import TargetSettings
 from impl.errors import AmberioError, TargetUnavailable
 from impl.model import Head, stays_in_bucket
-from impl.protocol.retention import Lock
+from impl.protocol.retention import ObjectLock
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content
 from impl.services.jobs.delivery import Body, DeliveryClient, Reply
@@ -56,7 +56,7 @@ class S3Remote:
         if destination.account:
             self._common["x-amz-expected-bucket-owner"] = destination.account
 
-    async def put(self, content: Content, lock: Lock) -> str:
+    async def put(self, content: Content, lock: ObjectLock) -> str:
         """Write a version, in the parts that it was uploaded in so that it keeps its ETag. Returns its id there."""
         headers = self._headers(content.head, lock)
         content = content._replace(head=revealed(content.head, content.key))
@@ -74,7 +74,7 @@ class S3Remote:
         """Add a delete marker."""
         await self._send("DELETE", "", {})
 
-    async def amend(self, copy: str, event: Event, version: Head, lock: Lock) -> None:
+    async def amend(self, copy: str, event: Event, version: Head, lock: ObjectLock) -> None:
         """Replace the tags, the retention or the legal hold of a version."""
         if event == "ObjectRetention:Put":
             sub_resource, document = "retention", xml.write(retention_of(lock))
@@ -85,7 +85,7 @@ class S3Remote:
         headers = {"content-md5": base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()}
         await self._send("PUT", f"?{sub_resource}=&versionId={quote(copy, safe='')}", headers, Body.of(document))
 
-    def _headers(self, version: Head, lock: Lock) -> dict[str, str]:
+    def _headers(self, version: Head, lock: ObjectLock) -> dict[str, str]:
         """What a copy inherits, and the lock and the kind of encryption."""
         destination = self._destination
         headers = dict(metadata.without_checksum(version.attributes)) | lock_headers.of_retention(lock)

@@ -7,7 +7,7 @@ from typing import Final
 from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import Call
-from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
+from impl.logtier.interface import VIEWPOINT, Viewpoint
 from impl.node.interface import ObjectNode
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
 from impl.services.rules.bucket import creation_id_of, path_of

@@ -4,8 +4,7 @@ import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 
-from impl.archive.bucket import Condition, Label, UploadedPart
-from impl.archive.interface import Archived, Page
+from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel, UploadedPart
 from impl.errors import NotInArchive
 
 
@@ -51,26 +50,28 @@ class StubBucket:
     """Stores objects in memory. `before` runs when a request arrives, `after` when it is done; either may raise."""
 
     def __init__(self) -> None:
-        self.objects: dict[str, tuple[Archived, bytes]] = {}
-        self.uploads: dict[str, tuple[Label, dict[int, bytes]]] = {}
+        self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
+        self.uploads: dict[str, tuple[ObjectLabel, dict[int, bytes]]] = {}
         self.asked: list[str] = []
         self.before: Callable[[str], Awaitable[None]] = nothing
         self.after: Callable[[str], Awaitable[None]] = nothing
 
-    async def put_object(self, key: str, body: bytes, sha256: str, label: Label, condition: Condition) -> str:
+    async def put_object(
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
         await self._ask("put_object")
         self._keep(key, body, label)
         await self.after("put_object")
         return "etag"
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         await self._ask("get_object")
         if key not in self.objects:
             raise NotInArchive(key)
         about, body = self.objects[key]
         return about, body[start:stop]
 
-    async def head_object(self, key: str) -> Archived:
+    async def head_object(self, key: str) -> ArchivedObject:
         await self._ask("head_object")
         if key not in self.objects:
             raise NotInArchive(key)
@@ -81,11 +82,11 @@ class StubBucket:
         self.objects.pop(key, None)
         await self.after("delete_object")
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         await self._ask("list_objects")
-        return Page((), None)
+        return ArchivePage((), None)
 
-    async def create_upload(self, key: str, label: Label) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         await self._ask("create_upload")
         upload = f"upload-{len(self.asked)}"
         self.uploads[upload] = (label, {})
@@ -98,7 +99,9 @@ class StubBucket:
         await self.after("upload_part")
         return UploadedPart(number, f"part-{number}", sha256)
 
-    async def complete_upload(self, key: str, upload: str, parts: Sequence[UploadedPart], condition: Condition) -> str:
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
         await self._ask("complete_upload")
         if upload not in self.uploads:
             raise NotInArchive(upload)
@@ -114,8 +117,8 @@ class StubBucket:
     async def close(self) -> None:
         return None
 
-    def _keep(self, key: str, body: bytes, label: Label) -> None:
-        about = Archived(key, len(body), "etag", 1, label.content_type, dict(label.metadata), None)
+    def _keep(self, key: str, body: bytes, label: ObjectLabel) -> None:
+        about = ArchivedObject(key, len(body), "etag", 1, label.content_type, dict(label.metadata), None)
         self.objects[key] = (about, body)
 
     async def _ask(self, operation: str) -> None:

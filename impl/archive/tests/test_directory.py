@@ -17,11 +17,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.archive.bucket import ALWAYS, Condition
 from impl.archive.directory import open_directory
-from impl.archive.retries import Limits
+from impl.archive.interface import ALWAYS, ArchiveCondition
+from impl.archive.retries import ArchiveLimits
 from impl.archive.tests.rig import Chance, Clock
-from impl.archive.tree import About, Tree
+from impl.archive.tree import ArchiveTree, ObjectMetadata
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import (
     ArchiveChanged,
@@ -34,29 +34,29 @@ from impl.errors import (
 
 MEMORY = Path("/dev/shm")
 QUICK = MEMORY if os.access(MEMORY, os.W_OK) else None
-LIMITS = Limits(part_bytes=100, attempts_max=1, failures_max=1000)
+LIMITS = ArchiveLimits(part_bytes=100, attempts_max=1, failures_max=1000)
 CRASHED = 9
 
 
-def opened(root: Path) -> Tree:
-    tree = Tree(root, RealDisk(), RealRandom())
+def opened(root: Path) -> ArchiveTree:
+    tree = ArchiveTree(root, RealDisk(), RealRandom())
     tree.open()
     return tree
 
 
-def put(tree: Tree, key: str, *bodies: bytes, condition: Condition = ALWAYS) -> str:
+def put(tree: ArchiveTree, key: str, *bodies: bytes, condition: ArchiveCondition = ALWAYS) -> str:
     """Put an object with these parts, and return its etag."""
     parts = tuple(tree.keep(key, body, hashlib.sha256(body).hexdigest()) for body in bodies)
     etag = hashlib.sha256(b"".join(bodies)).hexdigest()
     try:
-        tree.commit(About(key, etag, 1, "text/plain", {}, parts), condition)
+        tree.commit(ObjectMetadata(key, etag, 1, "text/plain", {}, parts), condition)
     except ArchiveError:
         tree.drop(key, parts)
         raise
     return etag
 
 
-def body_of(tree: Tree, key: str) -> bytes | None:
+def body_of(tree: ArchiveTree, key: str) -> bytes | None:
     try:
         return tree.read(key, 0, 10_000, None)[1]
     except NotInArchive:
@@ -151,7 +151,7 @@ def test_files_of_a_live_writer_are_not_swept(tmp_path: Path) -> None:
     one = opened(tmp_path)
     part = one.keep("a", A, hashlib.sha256(A).hexdigest())
     other = opened(tmp_path)
-    one.commit(About("a", "etag", 1, "text/plain", {}, (part,)), ALWAYS)
+    one.commit(ObjectMetadata("a", "etag", 1, "text/plain", {}, (part,)), ALWAYS)
     assert body_of(other, "a") == A
     one.close()
     other.close()
@@ -161,9 +161,9 @@ def test_files_of_a_live_writer_are_not_swept(tmp_path: Path) -> None:
 # -- lost answers
 
 
-def written(tree: Tree, body: bytes) -> About:
+def written(tree: ArchiveTree, body: bytes) -> ObjectMetadata:
     part = tree.keep("a", body, hashlib.sha256(body).hexdigest())
-    return About("a", f"etag of {part.token}", 1, "text/plain", {}, (part,))
+    return ObjectMetadata("a", f"etag of {part.token}", 1, "text/plain", {}, (part,))
 
 
 def test_a_commit_whose_answer_was_lost_may_be_repeated(tmp_path: Path) -> None:
@@ -201,11 +201,11 @@ def test_of_many_that_replace_one_object_each_sees_the_one_before(tmp_path: Path
     put(trees[0], "n", b"0")
     wins: list[int] = []
 
-    def count(tree: Tree) -> None:
+    def count(tree: ArchiveTree) -> None:
         for _ in range(30):
             about, body = tree.read("n", 0, 100, None)
             try:
-                put(tree, "n", b"%d" % (int(body) + 1), condition=Condition(if_match=about.etag))
+                put(tree, "n", b"%d" % (int(body) + 1), condition=ArchiveCondition(if_match=about.etag))
             except ArchiveChanged:
                 continue
             wins.append(int(body) + 1)

@@ -5,8 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.archive import labels
-from impl.archive.bucket import Label
-from impl.archive.interface import METADATA_BYTES_MAX, Archived, check_headers, check_metadata
+from impl.archive.interface import METADATA_BYTES_MAX, ArchivedObject, ObjectLabel, check_headers, check_metadata
 from impl.model import Head
 
 texts = st.text(max_size=300)
@@ -19,8 +18,8 @@ def head(generation: int, etag: str | None, pairs: tuple[tuple[str, str], ...] =
     return Head(generation, etag is None, etag, 5, content_type, 0, b"hello", (), (), pairs)
 
 
-def archived(label: Label) -> Archived:
-    return Archived("k", 5, "E", 0, label.content_type, dict(label.metadata), None, dict(label.headers))
+def archived(label: ObjectLabel) -> ArchivedObject:
+    return ArchivedObject("k", 5, "E", 0, label.content_type, dict(label.metadata), None, dict(label.headers))
 
 
 @given(st.integers(1, 10**9), st.text(min_size=1, max_size=60), attributes, texts)
@@ -32,9 +31,9 @@ def test_every_archive_takes_the_label_and_our_words_come_back(
     check_metadata(kind, metadata)
     check_headers(label.headers)
     assert sum(len(name) + len(value) for name, value in metadata.items()) <= METADATA_BYTES_MAX
-    seen = labels.seen(Archived("k", 5, "E", 0, kind, metadata, None), "c1")
+    seen = labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c1")
     assert (seen.generation, seen.etag, seen.ship, seen.head_etag) == (generation, "E", "n1.1.7", etag)
-    assert labels.seen(Archived("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
+    assert labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
 
 
 def test_user_metadata_is_what_other_clients_read_and_importers_find() -> None:
@@ -55,7 +54,7 @@ def test_user_metadata_is_what_other_clients_read_and_importers_find() -> None:
     ],
 )
 def test_metadata_that_others_encoded_is_read_unless_it_would_break_a_header(value: str, read: str) -> None:
-    assert labels.attributes(archived(Label("text/plain", {"who": value}))) == (("x-amz-meta-who", read),)
+    assert labels.attributes(archived(ObjectLabel("text/plain", {"who": value}))) == (("x-amz-meta-who", read),)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +62,7 @@ def test_metadata_that_others_encoded_is_read_unless_it_would_break_a_header(val
 )
 def test_an_acl_and_tags_that_no_client_could_set_are_not_taken_over(name: str, value: str) -> None:
     """Somebody else wrote them into the archive. Such an object could not be read."""
-    assert labels.attributes(archived(Label("text/plain", {name: value}))) == ()
+    assert labels.attributes(archived(ObjectLabel("text/plain", {name: value}))) == ()
 
 
 def test_clients_cannot_pass_our_labels_off_as_metadata() -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from impl import metrics
 from impl.archive.remote import PARTS_MAX, RemoteArchive, cut
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.archive.tests.rig import Chance, Clock, StubBucket
 from impl.errors import (
     AmberioError,
@@ -23,10 +23,10 @@ from impl.errors import (
 from impl.tests.moved import assert_moved
 
 PART_BYTES = 10
-LIMITS = Limits(part_bytes=PART_BYTES, attempts_max=1, failures_max=1_000)
+LIMITS = ArchiveLimits(part_bytes=PART_BYTES, attempts_max=1, failures_max=1_000)
 
 
-def archive_of(bucket: StubBucket, limits: Limits = LIMITS) -> RemoteArchive:
+def archive_of(bucket: StubBucket, limits: ArchiveLimits = LIMITS) -> RemoteArchive:
     return RemoteArchive(bucket, limits, Clock(), Chance())
 
 

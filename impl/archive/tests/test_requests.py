@@ -12,9 +12,8 @@ from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
 from impl import metrics
-from impl.archive.metrics import ArchiveMetrics
-from impl.archive.requests import WRITES, Requests
-from impl.archive.retries import Limits
+from impl.archive.requests import WRITES, ArchiveRequests
+from impl.archive.retries import ArchiveLimits
 from impl.archive.tests.rig import Chance, Clock
 from impl.errors import (
     ArchiveChanged,
@@ -27,17 +26,17 @@ from impl.errors import (
 from impl.tests.moved import assert_moved
 from impl.tests.waiting import run_in_idle_time
 
-LIMITS = Limits(attempts_max=4, retry_budget=20, failures_max=5, pause_s=1.0, pause_max_s=8.0, in_flight_max=3)
+LIMITS = ArchiveLimits(attempts_max=4, retry_budget=20, failures_max=5, pause_s=1.0, pause_max_s=8.0, in_flight_max=3)
 NO_BREAKER = replace(LIMITS, failures_max=1_000_000)
 
 
 class Rig:
     """Requests with a simulated clock, and a count of those that were sent."""
 
-    def __init__(self, limits: Limits = LIMITS) -> None:
+    def __init__(self, limits: ArchiveLimits = LIMITS) -> None:
         self.clock = Clock()
-        self.metrics = ArchiveMetrics()
-        self.requests = Requests(limits, self.clock, Chance(), self.metrics)
+        self.requests = ArchiveRequests(limits, self.clock, Chance())
+        self.metrics = self.requests.metrics
         self.sent = 0
 
     def answering(self, *outcomes: ArchiveError | str) -> Callable[[], Awaitable[str]]:

@@ -5,9 +5,9 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.archive.retries import Breaker, Limits, RetryBudget, backoff_s
+from impl.archive.retries import ArchiveLimits, Breaker, RetryBudget, backoff_s
 
-LIMITS = Limits(retry_budget=5, retries_per_response=0.25, failures_max=3, pause_s=1.0, pause_max_s=6.0)
+LIMITS = ArchiveLimits(retry_budget=5, retries_per_response=0.25, failures_max=3, pause_s=1.0, pause_max_s=6.0)
 
 
 @given(st.lists(st.sampled_from(("take", "answered")), max_size=200))

@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from itertools import groupby, takewhile
 from typing import Final
 
-from impl.logtier.cold.manifest import Manifest, Run
+from impl.logtier.cold.manifest import LogManifest, SortedRun
 from impl.logtier.cold.runs import size_of
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
 
 BASE_LEVEL: Final = 9
 BATCH_BYTES: Final = 1024 * 1024
@@ -18,7 +18,7 @@ BASE_SHARE: Final = 4
 """The base is rewritten only once a fourth of its size has expired, which bounds the cost for each byte."""
 
 
-def to_merge(manifest: Manifest, fanout: int, run_bytes_max: int) -> Sequence[Run]:
+def to_merge(manifest: LogManifest, fanout: int, run_bytes_max: int) -> Sequence[SortedRun]:
     """The oldest `fanout` adjacent runs of one level, if they are not too large together; otherwise none."""
     for level, adjacent in groupby(manifest.runs, key=lambda run: run.level):
         runs = list(adjacent)
@@ -28,7 +28,7 @@ def to_merge(manifest: Manifest, fanout: int, run_bytes_max: int) -> Sequence[Ru
     return ()
 
 
-def to_expire(manifest: Manifest, before_ms: int) -> Sequence[Run]:
+def to_expire(manifest: LogManifest, before_ms: int) -> Sequence[SortedRun]:
     """The base and the runs after it that were sealed before this time, if they are worth a new base."""
     old = list(takewhile(lambda run: run.sealed_ms < before_ms, manifest.runs))
     base_bytes = sum(run.size_bytes for run in old if run.last <= manifest.floor)
@@ -36,9 +36,9 @@ def to_expire(manifest: Manifest, before_ms: int) -> Sequence[Run]:
     return old if expired and BASE_SHARE * sum(run.size_bytes for run in expired) >= base_bytes else ()
 
 
-async def newest(rows: AsyncIterator[Row], at: int) -> AsyncIterator[Row]:
+async def newest(rows: AsyncIterator[LogRow], at: int) -> AsyncIterator[LogRow]:
     """Of rows in order, the newest of each key up to this sequence number."""
-    held: Row | None = None
+    held: LogRow | None = None
     async for row in rows:
         if held is not None and held.key != row.key:
             yield held
@@ -49,7 +49,7 @@ async def newest(rows: AsyncIterator[Row], at: int) -> AsyncIterator[Row]:
         yield held
 
 
-async def batched(rows: AsyncIterator[Row], keeps: Callable[[Row], bool]) -> AsyncIterator[list[Row]]:
+async def batched(rows: AsyncIterator[LogRow], keeps: Callable[[LogRow], bool]) -> AsyncIterator[list[LogRow]]:
     """The rows to keep, in batches of about BATCH_BYTES."""
     batch, size_bytes = [], 0
     async for row in rows:

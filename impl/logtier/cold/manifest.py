@@ -14,7 +14,7 @@ FORMAT: Final = 1
 _NAME: Final = re.compile(r"(?:wal/segment|data/level-\d+)-\d+-\d+-term-(\d+)-(\d+)\.(?:log|dat)")
 
 
-class Run(msgspec.Struct, frozen=True):
+class SortedRun(msgspec.Struct, frozen=True):
     """An immutable object with the entries from `first` to `last`, sorted by key. Level 0 is a shipped segment.
 
     The shipper of `term` gave it the `number`, so no name is used twice. Its index is its last `index_bytes`.
@@ -43,7 +43,7 @@ class Run(msgspec.Struct, frozen=True):
         return {"first": self.first, "last": self.last, "term": self.term, "number": self.number}
 
 
-class Manifest(msgspec.Struct, frozen=True):
+class LogManifest(msgspec.Struct, frozen=True):
     """The runs, oldest first, as the shipper `owner` of `term` wrote them. No two manifests have the same `version`.
 
     Reads below `floor` are refused: of the entries up to it, only the newest of each key is left. `token` is that of
@@ -55,14 +55,14 @@ class Manifest(msgspec.Struct, frozen=True):
     owner: str = ""
     floor: int = 0
     token: int = 0
-    runs: tuple[Run, ...] = ()
+    runs: tuple[SortedRun, ...] = ()
 
     @property
     def hwm(self) -> int:
         """The high-water mark: the archive has the state at every sequence number from `floor` to this."""
         return self.runs[-1].last if self.runs else 0
 
-    def replacing(self, old: Sequence[Run], new: Run, floor: int) -> "Manifest":
+    def replacing(self, old: Sequence[SortedRun], new: SortedRun, floor: int) -> "LogManifest":
         """The manifest with adjacent runs replaced by the one that they were merged into."""
         at = self.runs.index(old[0])
         assert self.runs[at : at + len(old)] == tuple(old), "only one compaction runs at a time"
@@ -76,7 +76,7 @@ class _Stored(msgspec.Struct):
     manifest: msgspec.Raw
 
 
-def breaks(runs: Sequence[Run]) -> list[str]:
+def breaks(runs: Sequence[SortedRun]) -> list[str]:
     """The gaps and overlaps in a chain of runs, which must begin with entry 1."""
     return [
         f"{'a gap' if run.first > last + 1 else 'an overlap'}: {run.name} follows entry {last}"
@@ -91,13 +91,13 @@ def maker_of(name: str) -> tuple[int, int] | None:
     return None if match is None else (int(match[1]), int(match[2]))
 
 
-def encode(manifest: Manifest) -> bytes:
+def encode(manifest: LogManifest) -> bytes:
     """JSON, so that an operator can read it."""
     encoded = msgspec.json.encode(manifest)
     return msgspec.json.encode(_Stored(FORMAT, crc32c(encoded), msgspec.Raw(encoded)))
 
 
-def decode(content: bytes) -> Manifest:
+def decode(content: bytes) -> LogManifest:
     """Raises ArchiveCorrupted."""
     try:
         stored = msgspec.json.decode(content, type=_Stored)
@@ -105,6 +105,6 @@ def decode(content: bytes) -> Manifest:
             raise ArchiveCorrupted(f"the manifest has format {stored.format}, and this version reads {FORMAT}; upgrade")
         if stored.crc32c != crc32c(bytes(stored.manifest)):
             raise ArchiveCorrupted("the log's manifest does not match its checksum")
-        return msgspec.json.decode(stored.manifest, type=Manifest)
+        return msgspec.json.decode(stored.manifest, type=LogManifest)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise ArchiveCorrupted(f"the log's manifest cannot be read: {error}") from None

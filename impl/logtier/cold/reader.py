@@ -10,10 +10,10 @@ from typing import Final, TypeVar
 from impl.archive.interface import Archive
 from impl.errors import ArchiveCorrupted, HistoryExpired, LogGap, NotInArchive, NotReady
 from impl.logtier.cold import manifest as manifests
-from impl.logtier.cold.manifest import Manifest, Run
-from impl.logtier.cold.runs import Block, Index, index_of, rows_of, size_of
-from impl.logtier.trace import Trace
-from impl.storage.log.engine import Row
+from impl.logtier.cold.manifest import LogManifest, SortedRun
+from impl.logtier.cold.runs import Block, RunIndex, index_of, rows_of, size_of
+from impl.storage.log.engine import LogRow
+from impl.trace import SharedTrace
 
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 32 * 1024 * 1024
@@ -21,23 +21,23 @@ ATTEMPTS_MAX: Final = 5
 T = TypeVar("T")
 
 
-class Cold:
+class ColdTier:
     """The objects below `prefix` of an archive. Methods raise what the archive raises.
 
     `manifest` is the newest that this node has seen. The indexes of its runs stay in memory once they were read.
     """
 
-    def __init__(self, archive: Archive, prefix: str, trace: Trace, cache_bytes: int = CACHE_BYTES) -> None:
+    def __init__(self, archive: Archive, prefix: str, trace: SharedTrace, cache_bytes: int = CACHE_BYTES) -> None:
         self.archive = archive
         self.prefix = prefix
-        self.manifest = Manifest()
+        self.manifest = LogManifest()
         self.read_bytes = 0
         self._trace = trace
-        self._indexes: dict[Run, Index] = {}
-        self._blocks: OrderedDict[tuple[Run, int], tuple[list[Row], int]] = OrderedDict()
+        self._indexes: dict[SortedRun, RunIndex] = {}
+        self._blocks: OrderedDict[tuple[SortedRun, int], tuple[list[LogRow], int]] = OrderedDict()
         self._free_bytes = cache_bytes
 
-    async def refresh(self) -> tuple[Manifest, str | None]:
+    async def refresh(self) -> tuple[LogManifest, str | None]:
         """Read the manifest; returns it with its etag, which is None if there is none yet."""
         known = self.manifest.version
         try:
@@ -45,13 +45,13 @@ class Cold:
             content = b"".join([chunk async for chunk in fetched.chunks])
             found, etag = manifests.decode(content), fetched.about.etag
         except NotInArchive:
-            found, etag = Manifest(), None
+            found, etag = LogManifest(), None
         if found.version < known:
             raise LogGap(f"the archive's manifest went back from version {known} to {found.version}")
         self.advance(found)
         return found, etag
 
-    def advance(self, manifest: Manifest) -> None:
+    def advance(self, manifest: LogManifest) -> None:
         """Learn of a manifest that is or was in the archive (spec: Advance)."""
         if manifest.version > self.manifest.version:
             self.manifest = manifest
@@ -60,7 +60,7 @@ class Cold:
                 self._trace.emit("Manifest", **traced(manifest))
                 self._trace.emit("Advance", version=manifest.version)
 
-    async def consult(self, purged: int, at: int, look: Callable[[Sequence[Run]], Awaitable[T]]) -> T:
+    async def consult(self, purged: int, at: int, look: Callable[[Sequence[SortedRun]], Awaitable[T]]) -> T:
         """Apply `look` to the runs that have the entries up to `purged`, for a read at `at`.
 
         It is repeated if a compaction replaces them meanwhile. Raises HistoryExpired, LogGap.
@@ -80,7 +80,7 @@ class Cold:
                     raise ArchiveCorrupted(f"the manifest names a run that is missing: {error}") from None
         raise NotReady("the archive is compacted faster than it can be read; try again")
 
-    async def find(self, runs: Sequence[Run], key: str, at: int) -> Row | None:
+    async def find(self, runs: Sequence[SortedRun], key: str, at: int) -> LogRow | None:
         """The newest version of a key up to `at` in these runs."""
         for run in reversed(runs):
             block = (await self.index(run)).block_of(key, at)
@@ -91,7 +91,7 @@ class Cold:
                     return row
         return None
 
-    async def merged(self, runs: Sequence[Run], start: str = "", end: str | None = None) -> AsyncIterator[Row]:
+    async def merged(self, runs: Sequence[SortedRun], start: str = "", end: str | None = None) -> AsyncIterator[LogRow]:
         """The rows of these runs with keys from `start` to just below `end`, by key and sequence number."""
         sources = [self.rows(run, start, end) for run in runs]
         heap = [(row.key, row.seq, row, source) for source in sources if (row := await anext(source, None))]
@@ -104,7 +104,7 @@ class Cold:
             else:
                 heapq.heapreplace(heap, (row.key, row.seq, row, source))
 
-    async def rows(self, run: Run, start: str = "", end: str | None = None) -> AsyncIterator[Row]:
+    async def rows(self, run: SortedRun, start: str = "", end: str | None = None) -> AsyncIterator[LogRow]:
         """As `merged`, of one run. It reads further ahead the longer it goes on, and bypasses the cache."""
         blocks, done, ahead_bytes = (await self.index(run)).blocks_of(start, end), 0, 0
         while done < len(blocks):
@@ -118,12 +118,12 @@ class Cold:
                 await asyncio.sleep(0)
             done, ahead_bytes = stop, min(4 * len(content), READ_AHEAD_BYTES_MAX)
 
-    async def load_indexes(self, runs: Sequence[Run]) -> None:
+    async def load_indexes(self, runs: Sequence[SortedRun]) -> None:
         """Read the indexes that are not in memory yet."""
         for run in runs:
             await self.index(run)
 
-    async def index(self, run: Run) -> Index:
+    async def index(self, run: SortedRun) -> RunIndex:
         """The index of a run."""
         index = self._indexes.get(run)
         if index is None:
@@ -131,7 +131,7 @@ class Cold:
             index = self._indexes[run] = index_of(content, run.name)
         return index
 
-    async def _block(self, run: Run, block: Block) -> list[Row]:
+    async def _block(self, run: SortedRun, block: Block) -> list[LogRow]:
         place = (run, block.start)
         if place in self._blocks:
             self._blocks.move_to_end(place)
@@ -144,14 +144,14 @@ class Cold:
             self._free_bytes += self._blocks.popitem(last=False)[1][1]
         return rows
 
-    async def _bytes(self, run: Run, start: int, end: int) -> bytes:
+    async def _bytes(self, run: SortedRun, start: int, end: int) -> bytes:
         fetched = await self.archive.get(self.prefix + run.name, start, end)
         content = b"".join([chunk async for chunk in fetched.chunks])
         self.read_bytes += len(content)
         return content
 
 
-def traced(manifest: Manifest) -> dict[str, object]:
+def traced(manifest: LogManifest) -> dict[str, object]:
     """The fields of an event that describe a manifest."""
     runs = [run.traced for run in manifest.runs]
     return {"version": manifest.version, "term": manifest.term, "floor": manifest.floor, "runs": runs}

@@ -15,7 +15,7 @@ import zstandard
 from awscrt.checksums import crc32c
 
 from impl.errors import ArchiveCorrupted
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
 
 FORMAT: Final = 1
 ROW_OVERHEAD_BYTES: Final = 24
@@ -34,7 +34,7 @@ class Block(msgspec.Struct, frozen=True, array_like=True, gc=False):
     end: int
 
 
-class Index(msgspec.Struct, frozen=True, array_like=True):
+class RunIndex(msgspec.Struct, frozen=True, array_like=True):
     """`hashes` are those of all keys, four bytes each, sorted."""
 
     format: int
@@ -67,7 +67,7 @@ class Builder:
         self._blocks: list[Block] = []
         self._hashes: set[bytes] = set()
 
-    def add(self, rows: Sequence[Row]) -> bytes:
+    def add(self, rows: Sequence[LogRow]) -> bytes:
         """The blocks of the next rows."""
         pieces, first, size_bytes = [], 0, 0
         for end, row in enumerate(rows, 1):
@@ -83,25 +83,25 @@ class Builder:
 
     def finish(self) -> bytes:
         """The index."""
-        index = _pack(Index(FORMAT, self._blocks, b"".join(sorted(self._hashes))))
+        index = _pack(RunIndex(FORMAT, self._blocks, b"".join(sorted(self._hashes))))
         self.index_bytes = len(index)
         self.size_bytes += len(index)
         return index
 
 
-def size_of(row: Row) -> int:
+def size_of(row: LogRow) -> int:
     """About how many bytes a row takes."""
     return ROW_OVERHEAD_BYTES + len(row.key) + len(row.value)
 
 
-def rows_of(block: bytes, name: str) -> list[Row]:
+def rows_of(block: bytes, name: str) -> list[LogRow]:
     """Raises ArchiveCorrupted."""
-    return _unpack(block, list[Row], name)
+    return _unpack(block, list[LogRow], name)
 
 
-def index_of(content: bytes, name: str) -> Index:
+def index_of(content: bytes, name: str) -> RunIndex:
     """Raises ArchiveCorrupted."""
-    index = _unpack(content, Index, name)
+    index = _unpack(content, RunIndex, name)
     if index.format != FORMAT:
         raise ArchiveCorrupted(f"{name} has format {index.format}, and this version reads {FORMAT}; upgrade")
     return index

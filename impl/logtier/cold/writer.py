@@ -12,41 +12,41 @@ from msgspec.structs import replace
 
 from impl.errors import NotReady
 from impl.logtier.cold import manifest as manifests
-from impl.logtier.cold.manifest import Manifest, Run
-from impl.logtier.cold.reader import Cold, traced
+from impl.logtier.cold.manifest import LogManifest, SortedRun
+from impl.logtier.cold.reader import ColdTier, traced
 from impl.logtier.cold.runs import Builder
-from impl.logtier.trace import Trace
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
+from impl.trace import SharedTrace
 
 
 class Deposed(NotReady):
     """Another shipper has fenced the archive."""
 
 
-class Writer:
+class ColdWriter:
     """The archive as `owner` may change it in `term`. Methods raise Deposed, and what the archive raises."""
 
-    def __init__(self, cold: Cold, term: int, owner: str, block_bytes: int, trace: Trace) -> None:
+    def __init__(self, cold: ColdTier, term: int, owner: str, block_bytes: int, trace: SharedTrace) -> None:
         self.term = term
         self._cold = cold
         self._owner = owner
         self._block_bytes = block_bytes
         self._trace = trace
-        self._held: tuple[Manifest, str] | None = None
+        self._held: tuple[LogManifest, str] | None = None
         self._turn = asyncio.Lock()
         self._numbered = 0
         self._pending: set[int] = set()
 
-    async def fenced(self) -> Manifest:
+    async def fenced(self) -> LogManifest:
         """The current manifest, unless there is a newer term; no earlier request can still change it."""
         async with self._turn:
             return (await self._fence())[0]
 
     @contextmanager
-    def planning(self, level: int, first: int, last: int, sealed_ms: int) -> Iterator[Run]:
+    def planning(self, level: int, first: int, last: int, sealed_ms: int) -> Iterator[SortedRun]:
         """A new run (spec: Seal). It is safe from `collect` within the block, and may be committed only there."""
         self._numbered += 1
-        run = Run(level, first, last, self.term, self._numbered, sealed_ms=sealed_ms)
+        run = SortedRun(level, first, last, self.term, self._numbered, sealed_ms=sealed_ms)
         self._pending.add(run.number)
         self._trace.emit("Seal", run=run.traced)
         try:
@@ -55,7 +55,7 @@ class Writer:
             self._pending.remove(run.number)
             self._trace.emit("Drop", run=run.traced)
 
-    async def upload(self, run: Run, batches: AsyncIterable[Sequence[Row]]) -> Run:
+    async def upload(self, run: SortedRun, batches: AsyncIterable[Sequence[LogRow]]) -> SortedRun:
         """Store a planned run, from batches of rows in order; returns it with its sizes (spec: Upload)."""
         builder = Builder(self._block_bytes)
 
@@ -68,7 +68,7 @@ class Writer:
         self._trace.emit("Upload", run=run.traced)
         return replace(run, size_bytes=builder.size_bytes, index_bytes=builder.index_bytes, rows=builder.rows)
 
-    async def commit(self, change: Callable[[Manifest], Manifest]) -> Manifest:
+    async def commit(self, change: Callable[[LogManifest], LogManifest]) -> LogManifest:
         """Replace the manifest by what `change` makes of it (spec: Ship, Compact)."""
         async with self._turn:
             manifest, etag = await self._fence()
@@ -97,7 +97,7 @@ class Writer:
         term, number = maker
         return term < self.term or (term == self.term and number not in self._pending)
 
-    async def _fence(self) -> tuple[Manifest, str]:
+    async def _fence(self) -> tuple[LogManifest, str]:
         """Also after a write whose answer was lost: once this one has succeeded, that one cannot (spec: Fence)."""
         if self._held is not None:
             return self._held
@@ -106,7 +106,7 @@ class Writer:
             raise Deposed(f"{found.owner} ships in term {found.term}, and this node has term {self.term}")
         return await self._swap("Fence", replace(found, term=self.term, owner=self._owner), etag)
 
-    async def _swap(self, event: str, manifest: Manifest, etag: str | None) -> tuple[Manifest, str]:
+    async def _swap(self, event: str, manifest: LogManifest, etag: str | None) -> tuple[LogManifest, str]:
         manifest, self._held = replace(manifest, version=manifest.version + 1), None
         if self._trace.is_on:
             self._trace.emit(event, **traced(manifest))

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from impl.environment import Clock
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.interface import BLIND, CONFLICT, FULL, Fetched, Marks, Proposal
-from impl.storage.log.files import Corrupt, Files
+from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks
+from impl.storage.log.files import Corrupt, LogFiles
 from impl.storage.log.wal import Wal
 
 SEGMENT_BYTES: Final = 16 * 1024 * 1024
@@ -22,13 +22,13 @@ T = TypeVar("T")
 
 class _Batch(msgspec.Struct, frozen=True, array_like=True, tag=1):
     first: int
-    proposals: list[Proposal]
+    proposals: list[AppendRequest]
 
 
 class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """The marks have changed; `token` is that of the last trimmed entry."""
 
-    marks: Marks
+    marks: LogWatermarks
     token: int
 
 
@@ -43,14 +43,14 @@ class _Kept(NamedTuple):
 _decoder: Final[msgspec.msgpack.Decoder[_Batch | _Marked]] = msgspec.msgpack.Decoder(_Batch | _Marked)
 
 
-class Contents:
+class LogContents:
     """The log itself. Each call blocks, and makes at most one record durable. Raises Corrupt, OSError."""
 
-    def __init__(self, files: Files, segment_bytes: int) -> None:
-        self.marks = Marks()
+    def __init__(self, files: LogFiles, segment_bytes: int) -> None:
+        self.marks = LogWatermarks()
         self._wal = Wal(files, segment_bytes, compresses=False, is_each_synced=True)
         self._stripes: dict[int, int] = {}
-        marked, batches = _Marked(Marks(), 0), []
+        marked, batches = _Marked(LogWatermarks(), 0), []
         for lsn, encoded in self._wal.records(self._wal.start):
             if isinstance(record := _decoder.decode(encoded), _Marked):
                 marked = record
@@ -64,7 +64,7 @@ class Contents:
         if self.marks.last < marked.marks.last:
             raise Corrupt(f"the log ends at {self.marks.last}, but had reached {marked.marks.last}")
 
-    def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         marks, responses, taken = self.marks, [], []
         written: set[int] = set()
         for each in proposals:
@@ -82,25 +82,25 @@ class Contents:
             self._admit(self._save(batch), batch)
         return responses
 
-    def fetch(self, after: int, bytes_max: int) -> Fetched:
+    def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
         marks, entries = self.marks, list[tuple[int, bytes]]()
         if not marks.trimmed <= after <= marks.last:
-            return Fetched(marks, 0, entries)
+            return FetchedEntries(marks, 0, entries)
         at = begin = after - marks.trimmed
         while at + 1 < len(self._kept) and self._kept[at].total_bytes - self._kept[begin].total_bytes < bytes_max:
             batch = self._batch(self._kept[at + 1].lsn)
             entries += [(each.token, each.payload) for each in batch.proposals[marks.trimmed + at + 1 - batch.first :]]
             at = begin + len(entries)
-        return Fetched(marks, self._kept[begin].token, entries)
+        return FetchedEntries(marks, self._kept[begin].token, entries)
 
     def next_term(self) -> int:
         return self._mark(replace(self.marks, term=self.marks.term + 1), self._kept[0].token).term
 
-    def release(self, seq: int) -> Marks:
+    def release(self, seq: int) -> LogWatermarks:
         lwm = max(self.marks.lwm, min(seq, self.marks.last))
         return self._mark(replace(self.marks, lwm=lwm), self._kept[0].token)
 
-    def trim(self, seq: int) -> Marks:
+    def trim(self, seq: int) -> LogWatermarks:
         count = min(seq, self.marks.lwm) - self.marks.trimmed
         if count > 0:
             self._kept = kept = self._kept[count:]
@@ -113,13 +113,13 @@ class Contents:
         if self.marks.last:
             return False
         self._kept = [_Kept(0, token, 0)]
-        self._mark(Marks(seq, seq, seq, max(term, self.marks.term)), token)
+        self._mark(LogWatermarks(seq, seq, seq, max(term, self.marks.term)), token)
         return True
 
     def missing_files(self) -> list[str]:
         return self._wal.missing_files()
 
-    def _mark(self, marks: Marks, token: int) -> Marks:
+    def _mark(self, marks: LogWatermarks, token: int) -> LogWatermarks:
         if marks != self.marks:
             self._save(_Marked(marks, token))
             self.marks = marks
@@ -148,20 +148,20 @@ class Contents:
 class FileLog:
     """See `interface.Log`. Only one process may use the files. After a disk error, the next call reads it anew."""
 
-    def __init__(self, files: Files, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
+    def __init__(self, files: LogFiles, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files
         self._clock = clock
         self._segment_bytes = segment_bytes
         self._thread = ThreadPoolExecutor(1, "log")
-        self._contents: Contents | None = None
+        self._contents: LogContents | None = None
         self._last = 0
         self._grown = asyncio.Event()
         self._lease = ("", 0.0)
 
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         return await self._run(lambda contents: contents.append(proposals, bytes_max))
 
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
+    async def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
         return await self._run(lambda contents: contents.fetch(after, bytes_max))
 
     async def wait(self, after: int, timeout_s: float) -> None:
@@ -171,7 +171,7 @@ class FileLog:
                     await self._grown.wait()
 
     async def elect(self, candidate: str, lease_s: float) -> int:
-        def decide(contents: Contents) -> int:
+        def decide(contents: LogContents) -> int:
             (holder, until_s), now_s = self._lease, self._clock.monotonic_s()
             if holder not in ("", candidate) and now_s < until_s:
                 return 0
@@ -181,27 +181,27 @@ class FileLog:
 
         return await self._run(decide)
 
-    async def release(self, seq: int) -> Marks:
+    async def release(self, seq: int) -> LogWatermarks:
         return await self._run(lambda contents: contents.release(seq))
 
-    async def trim(self, seq: int) -> Marks:
+    async def trim(self, seq: int) -> LogWatermarks:
         return await self._run(lambda contents: contents.trim(seq))
 
     async def seed(self, seq: int, token: int, term: int) -> bool:
-        def begin(contents: Contents) -> bool:
+        def begin(contents: LogContents) -> bool:
             self._lease = self._lease if contents.marks.last else ("", 0.0)
             return contents.seed(seq, token, term)
 
         return await self._run(begin)
 
     async def missing_files(self) -> list[str]:
-        return await self._run(Contents.missing_files)
+        return await self._run(LogContents.missing_files)
 
     async def close(self) -> None:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
-    async def _run(self, call: Callable[[Contents], T]) -> T:
+    async def _run(self, call: Callable[[LogContents], T]) -> T:
         response, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
         if last > self._last:
             self._last = last
@@ -209,9 +209,9 @@ class FileLog:
             self._grown = asyncio.Event()
         return response
 
-    def _on_thread(self, call: Callable[[Contents], T]) -> tuple[T, int]:
+    def _on_thread(self, call: Callable[[LogContents], T]) -> tuple[T, int]:
         try:
-            contents = self._contents = self._contents or Contents(self._files, self._segment_bytes)
+            contents = self._contents = self._contents or LogContents(self._files, self._segment_bytes)
         except (Corrupt, OSError) as error:
             raise LogUnavailable(f"the log's files cannot be used: {error}") from None
         try:

@@ -17,7 +17,7 @@ CONFLICT: Final = 0
 FULL: Final = -1
 
 
-class Proposal(msgspec.Struct, frozen=True, array_like=True):
+class AppendRequest(msgspec.Struct, frozen=True, array_like=True):
     """An entry to append, unless its `stripe` was written after `read_at`, the number up to which its writer had read.
 
     With `read_at` BLIND it is appended in any case. `token` is a random id of 63 bits.
@@ -29,7 +29,7 @@ class Proposal(msgspec.Struct, frozen=True, array_like=True):
     payload: bytes
 
 
-class Marks(msgspec.Struct, frozen=True, array_like=True):
+class LogWatermarks(msgspec.Struct, frozen=True, array_like=True):
     """The log has the entries above `trimmed` and up to `last`, of `size_bytes`. Those up to `lwm` may be shipped."""
 
     last: int = 0
@@ -39,28 +39,28 @@ class Marks(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int = 0
 
 
-class Fetched(msgspec.Struct, frozen=True, array_like=True):
+class FetchedEntries(msgspec.Struct, frozen=True, array_like=True):
     """The entries after a sequence number, each as its token and payload; none if that is outside the log.
 
     `previous` is the token of the entry with that number: by it, a reader knows that this is still the same history.
     """
 
-    marks: Marks
+    marks: LogWatermarks
     previous: int
     entries: list[tuple[int, bytes]]
 
 
-class Log(Protocol):
+class OrderedLog(Protocol):
     """Every call may raise LogUnavailable: nothing was done; or OutcomeUnknown: it may have been, or may yet be."""
 
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         """For each proposal its sequence number, CONFLICT, or FULL if the log already holds `bytes_max`.
 
         One that has read less than what is trimmed, or more than there is, conflicts, too. Spec: Append.
         """
         ...
 
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
+    async def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
         """The next entries, until they have `bytes_max`. The marks cover every append that was acknowledged before."""
         ...
 
@@ -72,11 +72,11 @@ class Log(Protocol):
         """Take or renew the lease to ship: returns its term, or 0 if another has it. No two get the same term."""
         ...
 
-    async def release(self, seq: int) -> Marks:
+    async def release(self, seq: int) -> LogWatermarks:
         """Raise the low-water mark to this number, or to the last entry if that is lower. Spec: Release."""
         ...
 
-    async def trim(self, seq: int) -> Marks:
+    async def trim(self, seq: int) -> LogWatermarks:
         """Delete the entries up to this number, but none above the low-water mark. Spec: Trim."""
         ...
 

@@ -11,7 +11,7 @@ import redis
 import redis.asyncio
 
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.interface import Fetched, Marks, Proposal
+from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 
 _PRELUDE: Final = """
 local stream, state, stripes, lease = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
@@ -95,13 +95,15 @@ class RedisLog:
         self._timeout_s = timeout_s
         self._is_checked = False
 
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         fields = [field for each in proposals for field in (each.token, each.stripe, each.read_at, each.payload)]
         return list(await self._call("append", bytes_max, *fields))
 
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
+    async def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
         marks, previous, entries = await self._call("fetch", after, bytes_max)
-        return Fetched(Marks(*marks), int(previous), [(int(token), payload) for token, payload in entries])
+        return FetchedEntries(
+            LogWatermarks(*marks), int(previous), [(int(token), payload) for token, payload in entries]
+        )
 
     async def wait(self, after: int, timeout_s: float) -> None:
         block_ms = max(1, int(1000 * min(timeout_s, self._timeout_s / 2)))
@@ -113,11 +115,11 @@ class RedisLog:
     async def elect(self, candidate: str, lease_s: float) -> int:
         return int(await self._call("elect", candidate, max(1, int(1000 * lease_s))))
 
-    async def release(self, seq: int) -> Marks:
-        return Marks(*await self._call("release", seq))
+    async def release(self, seq: int) -> LogWatermarks:
+        return LogWatermarks(*await self._call("release", seq))
 
-    async def trim(self, seq: int) -> Marks:
-        return Marks(*await self._call("trim", seq))
+    async def trim(self, seq: int) -> LogWatermarks:
+        return LogWatermarks(*await self._call("trim", seq))
 
     async def missing_files(self) -> list[str]:
         return []  # Redis does not tell

@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.interface import Fetched, Log, Marks, Proposal
+from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks, OrderedLog
 
 FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 CONNECTIONS_MAX: Final = 1024
@@ -26,7 +26,7 @@ GREETING_S: Final = 5.0
 _NONCE_BYTES: Final = 32
 _LENGTH: Final = struct.Struct("<I")
 _ARGUMENTS: Final[dict[str, Any]] = {
-    "append": tuple[list[Proposal], int],
+    "append": tuple[list[AppendRequest], int],
     "fetch": tuple[int, int],
     "wait": tuple[int, float],
     "elect": tuple[str, float],
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 class LogServer:
     """Serves a log; `serve` is the callback for `asyncio.start_server`."""
 
-    def __init__(self, served: Log, secret: str) -> None:
+    def __init__(self, served: OrderedLog, secret: str) -> None:
         self._log = served
         self._secret = secret
         self._connections = 0
@@ -103,11 +103,11 @@ class RemoteLog:
         self._timeout_s = timeout_s
         self._idle: list[Streams] = []
 
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         return await self._call(list[int], "append", proposals, bytes_max)
 
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
-        return await self._call(Fetched, "fetch", after, bytes_max)
+    async def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
+        return await self._call(FetchedEntries, "fetch", after, bytes_max)
 
     async def wait(self, after: int, timeout_s: float) -> None:
         await self._call(type(None), "wait", after, timeout_s, more_s=timeout_s)
@@ -115,11 +115,11 @@ class RemoteLog:
     async def elect(self, candidate: str, lease_s: float) -> int:
         return await self._call(int, "elect", candidate, lease_s)
 
-    async def release(self, seq: int) -> Marks:
-        return await self._call(Marks, "release", seq)
+    async def release(self, seq: int) -> LogWatermarks:
+        return await self._call(LogWatermarks, "release", seq)
 
-    async def trim(self, seq: int) -> Marks:
-        return await self._call(Marks, "trim", seq)
+    async def trim(self, seq: int) -> LogWatermarks:
+        return await self._call(LogWatermarks, "trim", seq)
 
     async def seed(self, seq: int, token: int, term: int) -> bool:
         return await self._call(bool, "seed", seq, token, term)

@@ -9,27 +9,27 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.storage.log.engine import Engine, Row
+from impl.storage.log.engine import HotEngine, LogRow
 from impl.storage.log.files import Corrupt, RealFiles
-from impl.storage.log.pager import Layout
+from impl.storage.log.pager import PageLayout
 from impl.storage.tests.engines import QUICK
 
-SMALL = Layout(page_bytes=256, file_pages=3, pool_bytes=1024, segment_bytes=1500)
+SMALL = PageLayout(page_bytes=256, file_pages=3, pool_bytes=1024, segment_bytes=1500)
 KEYS = ("a", "a/b", "b", "é")
 entries = st.lists(st.tuples(st.sampled_from(KEYS), st.sampled_from((0, 10, 700))), min_size=1, max_size=4)
 steps = st.lists(st.one_of(entries, st.sampled_from(("purge", "keep", "checkpoint", "restart"))), max_size=20)
 
 
-def newest(log: list[Row], key: str, at: int) -> Row | None:
+def newest(log: list[LogRow], key: str, at: int) -> LogRow | None:
     return next((row for row in reversed(log[:at]) if row.key == key), None)
 
 
 @settings(max_examples=60, deadline=None)
 @given(steps, st.randoms(use_true_random=True))
 def test_a_read_is_exact_or_its_answer_was_purged(steps: list[list[tuple[str, int]] | str], rng: random.Random) -> None:
-    log: list[Row] = []
+    log: list[LogRow] = []
     with tempfile.TemporaryDirectory(dir=QUICK) as directory, closing(RealFiles(Path(directory))) as files:
-        engine = Engine(files, SMALL)
+        engine = HotEngine(files, SMALL)
         for step in steps:
             purged = engine.state.purged
             if step == "purge":
@@ -41,9 +41,11 @@ def test_a_read_is_exact_or_its_answer_was_purged(steps: list[list[tuple[str, in
             elif step == "checkpoint":
                 engine.pager.checkpoint()
             elif step == "restart":
-                engine = Engine(files, SMALL)
+                engine = HotEngine(files, SMALL)
             elif isinstance(step, list):
-                log += [Row(key, seq, seq, rng.randbytes(size)) for seq, (key, size) in enumerate(step, len(log) + 1)]
+                log += [
+                    LogRow(key, seq, seq, rng.randbytes(size)) for seq, (key, size) in enumerate(step, len(log) + 1)
+                ]
                 engine.apply(log)
             assert engine.pager.pool.size_bytes <= SMALL.pool_bytes
             assert engine.read("b", len(log)) == newest(log, "b", len(log))
@@ -56,14 +58,14 @@ def test_a_read_is_exact_or_its_answer_was_purged(steps: list[list[tuple[str, in
 
 def test_a_gap_is_refused(tmp_path: Path) -> None:
     with closing(RealFiles(tmp_path)) as files, pytest.raises(ValueError, match="entry 3 came in place of 2"):
-        Engine(files, SMALL).apply([Row("a", 1, 1, b""), Row("a", 3, 3, b"")])
+        HotEngine(files, SMALL).apply([LogRow("a", 1, 1, b""), LogRow("a", 3, 3, b"")])
 
 
 def test_the_disk_is_bounded_while_entries_are_purged(tmp_path: Path) -> None:
     with closing(RealFiles(tmp_path)) as files:
-        engine = Engine(files, Layout(page_bytes=4096, file_pages=4, segment_bytes=16_384))
+        engine = HotEngine(files, PageLayout(page_bytes=4096, file_pages=4, segment_bytes=16_384))
         for seq in range(1, 60):
-            engine.apply([Row("a", seq, seq, random.Random(seq).randbytes(10_000))])
+            engine.apply([LogRow("a", seq, seq, random.Random(seq).randbytes(10_000))])
             engine.purge(seq, 20_000, lambda key: False)
         assert sum(map(files.size_bytes, files.names())) < 150_000
 
@@ -71,10 +73,10 @@ def test_the_disk_is_bounded_while_entries_are_purged(tmp_path: Path) -> None:
 @pytest.mark.parametrize("kind", ["wal", "pages", "checkpoint"])
 def test_a_flipped_bit_is_noticed_or_leaves_an_earlier_state(kind: str) -> None:
     rng, noticed = random.Random(kind), 0
-    log = [Row(KEYS[seq % 4], seq, seq, rng.randbytes(200)) for seq in range(1, 13)]
+    log = [LogRow(KEYS[seq % 4], seq, seq, rng.randbytes(200)) for seq in range(1, 13)]
     for _ in range(30):
         with tempfile.TemporaryDirectory(dir=QUICK) as directory, closing(RealFiles(Path(directory))) as files:
-            engine = Engine(files, SMALL)
+            engine = HotEngine(files, SMALL)
             for row in log:
                 engine.apply([row])
                 if row.seq in (4, 8):
@@ -84,7 +86,7 @@ def test_a_flipped_bit_is_noticed_or_leaves_an_earlier_state(kind: str) -> None:
             files.write(name, offset, bytes([files.read(name, offset, 1)[0] ^ 1 << rng.randrange(8)]))
             noticed += 1
             with suppress(Corrupt):
-                engine = Engine(files, SMALL)
+                engine = HotEngine(files, SMALL)
                 assert list(engine.entries(0, engine.state.applied)) == log[: max(engine.state.applied, 8)]
                 noticed -= 1
     assert bool(noticed) == (kind != "checkpoint"), "only a checkpoint has a second copy"

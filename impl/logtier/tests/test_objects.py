@@ -9,15 +9,15 @@ import pytest
 from impl.config.tiers import LogSettings
 from impl.errors import RequestTimeout
 from impl.logtier import heads
-from impl.logtier.objects import Objects
-from impl.logtier.tier import Scanned, Tier
+from impl.logtier.objects import LogObjects
+from impl.logtier.tier import LogTier, Scanned
 from impl.model import head_of
-from impl.storage.log.engine import Row
+from impl.storage.log.engine import LogRow
 
 
 class Tombstones:
     def __init__(self, count: int) -> None:
-        self.rows = [Row(f"logged/{seq:05}", seq, 0, heads.encode(head_of(2, (), ()))) for seq in range(count)]
+        self.rows = [LogRow(f"logged/{seq:05}", seq, 0, heads.encode(head_of(2, (), ()))) for seq in range(count)]
         self.limits: list[int] = []
 
     async def scan(self, prefix: str, after: str, at: int, limit: int) -> Scanned:
@@ -30,7 +30,7 @@ def test_a_short_list_passes_over_many_deleted_keys_in_few_scans() -> None:
     tier = Tombstones(3000)
 
     async def paths() -> list[str]:
-        return [path async for path, _ in Objects(cast(Tier, tier), 0).heads("logged/", None, 3000, 2)]
+        return [path async for path, _ in LogObjects(cast(LogTier, tier), 0).heads("logged/", None, 3000, 2)]
 
     assert asyncio.run(paths()) == [row.key for row in tier.rows]
     assert tier.limits[0] == 2 and len(tier.limits) < 10
@@ -48,7 +48,7 @@ def test_a_body_is_refused_if_its_first_part_may_have_expired_before_the_last_ca
         around = SimpleNamespace(clock=clock, sizes=SimpleNamespace(part_bytes=5))
         tier: Any = SimpleNamespace(around=around, settings=LogSettings(retention_s=10), put=put)
         body: Any = SimpleNamespace(read=read, size_bytes=None)
-        return len(asyncio.run(Objects(tier, 100).store(body, 1)).parts)
+        return len(asyncio.run(LogObjects(tier, 100).store(body, 1)).parts)
 
     assert store(takes_s=9) == 2
     with pytest.raises(RequestTimeout, match=r"log\.retention_s"):

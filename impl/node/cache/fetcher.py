@@ -15,7 +15,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.archive import encrypted
+from impl.archive import labels
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -89,11 +89,11 @@ class Fetcher(Collector):
             async for _ in fetched.chunks:
                 pass
             return
-        rest = (head.body or b"") + encrypted.trailer(head)
+        rest = (head.body or b"") + labels.trailer(head)
         expected = (*head.parts, PartRef(sha256([rest]), len(rest)))
         if fetched.about.size_bytes != (size_bytes := sum(ref.size_bytes for ref in expected)):
             raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes in place of {size_bytes}")
-        if not encrypted.metadata(head).items() <= fetched.about.metadata.items():
+        if not labels.encryption_metadata(head).items() <= fetched.about.metadata.items():
             raise ArchiveCorrupted(f"{key} has lost the metadata that an import needs to decrypt it")
         pending = bytearray()
         for ref in expected:

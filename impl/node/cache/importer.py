@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.archive import encrypted, labels
-from impl.archive.interface import Archived, Listed
+from impl.archive import labels
+from impl.archive.interface import ArchivedObject, ArchiveEntry
 from impl.background import BackgroundTask, Job
 from impl.config.tiers import ScanSettings
 from impl.errors import AmberioError, NotInArchive
@@ -182,7 +182,7 @@ class Importer(Job):
             self.progress = progress
             log.info("imported a page", objects=progress.imported, left_out=progress.left_out)
 
-    async def _import_listed(self, listed: Listed) -> bool | LeftOut:
+    async def _import_listed(self, listed: ArchiveEntry) -> bool | LeftOut:
         """Import one listed object; False if it no longer exists, or is reserved."""
         path = listed.key.removeprefix(self._settings.key_prefix)
         if path.startswith(self._reserved):
@@ -215,12 +215,12 @@ class Importer(Job):
             self._buckets[name] = await self._on_bucket(name)
         return self._buckets[name]
 
-    async def _import(self, path: str, about: Archived) -> None:
+    async def _import(self, path: str, about: ArchivedObject) -> None:
         """Write the head of an object, if its path was never written."""
         bucket, slash, _ = path.partition("/")
         if slash:
             await self._is_bucket(bucket)
-        seen = await encrypted.imported(self._archive, self._settings.key_of(path), about)
+        seen = await labels.imported(self._archive, self._settings.key_of(path), about)
         change = Change(
             operation="put",
             write_id=f"import-{about.etag}",

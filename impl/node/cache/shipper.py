@@ -14,7 +14,7 @@ from typing import Final, Literal
 import msgspec
 import structlog
 
-from impl.archive import encrypted, labels
+from impl.archive import labels
 from impl.config.tiers import no_key
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
 from impl.model import Head, present
@@ -255,7 +255,7 @@ class Shipper:
 
     async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship)
-        trailer = encrypted.trailer(head)
+        trailer = labels.trailer(head)
         async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
             await self._archive.put(
                 self._settings.key_of(path),
@@ -274,7 +274,7 @@ class Shipper:
         async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.stored_bytes, source)) as pieces:
             async for piece in pieces:
                 yield bytes(piece)
-        if trailer := encrypted.trailer(head):
+        if trailer := labels.trailer(head):
             yield trailer
 
     async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> Shipped:

@@ -12,7 +12,7 @@ import structlog
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.archive import encrypted
+from impl.archive import labels
 from impl.background import BackgroundTask, Job, every
 from impl.config.tiers import Mode, no_key
 from impl.errors import (
@@ -273,7 +273,7 @@ class Tiering(Job):
             return ""
         key = self._settings.key_of(path)
         try:
-            found = await encrypted.imported(self._archive, key, await self._archive.head(key))
+            found = await labels.imported(self._archive, key, await self._archive.head(key))
         except NotInArchive:
             return ""
         return attribute(found.attributes, ENVELOPE)
@@ -324,7 +324,7 @@ class Tiering(Job):
 
     def _circuit(self) -> str:
         metrics = getattr(self._archive, "metrics", None)
-        return "closed" if metrics is None or metrics.pressure is None else str(metrics.pressure.circuit)
+        return "closed" if metrics is None else str(metrics.source.circuit)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of tiering, for Prometheus."""

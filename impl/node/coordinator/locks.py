@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from impl.errors import AmberioError, Locked, NoQuorum
 from impl.protocol import events
 from impl.protocol.change import Change, Result
-from impl.protocol.retention import NO_LOCK, Lock, lock_of
+from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
 
 
 def guard_event(path: str, change: Change, result: Result) -> events.Guard:
@@ -26,7 +26,7 @@ def guard_event(path: str, change: Change, result: Result) -> events.Guard:
     )
 
 
-def refusal(path: str, change: Change, lock: Lock) -> AmberioError:
+def refusal(path: str, change: Change, lock: ObjectLock) -> AmberioError:
     """The error for a change that this lock forbids. It begins with S3's words, which some clients look for."""
     start = f"Access Denied because object protected by object lock: this version of {path!r}"
     if lock.hold == "ON" and not change.keeps_version:

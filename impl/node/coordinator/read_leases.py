@@ -17,7 +17,7 @@ from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Head
 from impl.node.coordinator.reader import Known
-from impl.protocol.read_leases import LEASE_S
+from impl.protocol.messages import LEASE_S
 
 RENEW_AFTER_S: Final = LEASE_S / 2
 HELD_MAX: Final = 1024

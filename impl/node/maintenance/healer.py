@@ -24,8 +24,8 @@ from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import on_adopt
 from impl.protocol.change import READ
+from impl.protocol.garbage import needs_no_tombstone
 from impl.protocol.messages import Read, State
-from impl.protocol.tombstones import needs_no_tombstone
 
 HEAL_CONCURRENCY: Final = 8
 """More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""

@@ -1,7 +1,7 @@
 """Collecting tombstones: this node forgets a deletion once no replica needs to learn of it any more.
 
 Each node forgets for itself. It asks every replica for what it would report to a reader, and the replies decide
-(`impl/protocol/tombstones.py`). The minimum age of a tombstone is for people and their retries; safety does not depend
+(`impl/protocol/garbage.py`). The minimum age of a tombstone is for people and their retries; safety does not depend
 on it. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
 """
 
@@ -20,8 +20,8 @@ from impl.errors import AmberioError
 from impl.model import Ballot, Register
 from impl.node.context import NodeContext
 from impl.node.replica.replica import Replica
+from impl.protocol.garbage import is_forgettable, may_collect, on_collect
 from impl.protocol.messages import Read, Reply, State
-from impl.protocol.tombstones import is_forgettable, may_collect, on_collect
 
 COLLECT_CONCURRENCY: Final = 16
 PAGE: Final = 500

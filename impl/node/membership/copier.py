@@ -12,7 +12,7 @@ from impl.node.membership.calls import Calls, ReadRows, States, outcomes
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import Step
-from impl.protocol.membership import Agreed, agreed_on, on_copy
+from impl.protocol.membership import AgreedCopy, agreed_on, on_copy
 from impl.protocol.messages import State
 
 
@@ -53,7 +53,7 @@ class Copier:
         stored, _ = await outcomes(steps)  # the round that follows a failure reports the reason
         return {path: register.head for path, register in stored.items() if register is not None}
 
-    async def _store_row(self, path: str, slot: int, agreed: Agreed, reply_epoch: int) -> Register | None:
+    async def _store_row(self, path: str, slot: int, agreed: AgreedCopy, reply_epoch: int) -> Register | None:
         def decide(register: Register) -> Step:
             if reply_epoch != self._fence.epoch:  # a later epoch, or a node has lost its disk
                 return Step(register, False, None)

@@ -34,7 +34,7 @@ from impl.node.membership.throttle import Throttle
 from impl.protocol import events
 from impl.protocol.acceptor import raised_floor
 from impl.protocol.membership import receivers
-from impl.protocol.read_leases import GRANT_MS
+from impl.protocol.messages import GRANT_MS
 
 PATH_CONCURRENCY: Final = 32
 """A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""

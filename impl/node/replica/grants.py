@@ -13,7 +13,7 @@ from typing import Final
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.protocol import events
-from impl.protocol.read_leases import GRANT_MS
+from impl.protocol.messages import GRANT_MS
 from impl.trace import Tracer
 
 GRANTED_PATHS_MAX: Final = 16_384

@@ -32,21 +32,13 @@ from typing import Final
 
 import structlog
 
-from impl.errors import (
-    AmberioError,
-    ArchiveCorrupted,
-    ChecksumMismatch,
-    DiskFull,
-    NotInArchive,
-    NotReady,
-    RegisterLost,
-)
+from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, DiskFull, NotInArchive, NotReady, RegisterLost
 from impl.model import NULL_VERSION, UNPROMISED, UPLOAD_PARTS_START, Head, PartRef, Register, replicated
 from impl.node.context import NodeContext
 from impl.node.erasure.names import Names
 from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.grants import Grants
-from impl.protocol.read_leases import LEASED
+from impl.protocol.messages import LEASED
 from impl.protocol.striping import stripes_of
 
 LOOK_AGAIN_S: Final = 0.05

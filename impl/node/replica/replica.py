@@ -22,10 +22,21 @@ from impl.node.replica.grants import Grants
 from impl.node.replica.part_pinning import LOOKS, PartPinning, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
-from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, Reply, Request, State
-from impl.protocol.read_leases import LEASED
+from impl.protocol.garbage import may_have_accepted
+from impl.protocol.messages import (
+    LEASED,
+    Accept,
+    Archived,
+    Failure,
+    Prepare,
+    Read,
+    Refusal,
+    Refused,
+    Reply,
+    Request,
+    State,
+)
 from impl.protocol.tiering import on_confirm, on_quarantine
-from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
 from impl.storage.listing import decode_ballots, without_body
 from impl.storage.queries import Queries

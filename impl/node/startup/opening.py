@@ -25,8 +25,8 @@ from impl.node.startup.settings_record import SettingsRecord
 from impl.node.topology import MembershipRecord
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.memory import Budget, MemoryDisk
-from impl.storage.reserve import Reserve, Room
+from impl.storage.memory import MemoryDisk, MemoryQuota
+from impl.storage.reserve import FreeSpace, Reserve
 from impl.storage.store import Store
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
@@ -60,8 +60,8 @@ class _Start:
         return engines.ENGINES[self.settings.storage.engine].is_durable
 
     @cached_property
-    def budget(self) -> Budget:
-        return Budget(self.settings.storage.memory_bytes_max)
+    def budget(self) -> MemoryQuota:
+        return MemoryQuota(self.settings.storage.memory_bytes_max)
 
     @cached_property
     def reserves(self) -> dict[Path, Reserve]:
@@ -110,7 +110,7 @@ async def open_node(
         rounds = Rounds(node_id, store.records)
         await rounds.open()
         undo.pop_all()
-    room = Room({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
+    room = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
     await room.look()
     bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
@@ -157,7 +157,7 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> St
     )
 
     def open_disk(directory: Path, weight: float) -> DataDisk:
-        opening = engines.Opening(start.environment.disk_at(directory), start.budget, start.may_migrate)
+        opening = engines.EngineOptions(start.environment.disk_at(directory), start.budget, start.may_migrate)
         engine = engines.open_engine(settings.storage.engine, directory, opening)
         return DataDisk(engine, options, weight, start.reserves[directory])
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from impl.environment import RealClock
 from impl.node.replica.grants import Grants
-from impl.protocol.read_leases import LEASE_S
+from impl.protocol.messages import LEASE_S
 from impl.trace import NoTrace
 
 NODES = ("n1", "n2", "n3")

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, cast
 
-from impl.archive.interface import Archive, Archived, Listed, Page
+from impl.archive.interface import Archive, ArchivedObject, ArchiveEntry, ArchivePage
 from impl.archive.tests.rig import Clock
 from impl.config.tiers import ArchiveSettings, ScanSettings
 from impl.errors import ArchiveUnavailable, NotInArchive
@@ -46,18 +46,18 @@ class Bucket:
     def __init__(self, before: Callable[[str], None] = lambda _: None) -> None:
         self._before = before
 
-    async def list(self, prefix: str, token: str | None, limit: int) -> Page:
+    async def list(self, prefix: str, token: str | None, limit: int) -> ArchivePage:
         self._before("list")
         first = int(token or 0)
         last = min(first + limit, len(KEYS))
-        listed = tuple(Listed(key, 1, f"etag of {key}", 0) for key in KEYS[first:last])
-        return Page(listed, str(last) if last < len(KEYS) else None)
+        listed = tuple(ArchiveEntry(key, 1, f"etag of {key}", 0) for key in KEYS[first:last])
+        return ArchivePage(listed, str(last) if last < len(KEYS) else None)
 
-    async def head(self, key: str) -> Archived:
+    async def head(self, key: str) -> ArchivedObject:
         self._before(key)
         if key not in KEYS:
             raise NotInArchive(key)
-        return Archived(key, 1, f"etag of {key}", 0, "text/plain", {}, None)
+        return ArchivedObject(key, 1, f"etag of {key}", 0, "text/plain", {}, None)
 
 
 def importer_of(cluster: Cluster, tier: Tier, page_size: int, on_bucket: OnBucket = no_bucket) -> Importer:

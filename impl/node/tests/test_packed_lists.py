@@ -19,7 +19,7 @@ from impl.node.coordinator.lister import Lister, Listing, Objects, summarised
 from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import context_of, seen_by
 from impl.node.tests.test_lister import NODE
-from impl.storage.sqlite import scans as entries
+from impl.storage.sqlite import scans as sqlite_scans
 from impl.storage.store import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, preparing
@@ -91,7 +91,7 @@ def test_a_list_of_objects_shows_what_the_general_list_does(
 
 @pytest.mark.parametrize("replicas", [(0, 1), (1,)])
 def test_replicas_are_asked_once_and_read_no_head_whether_they_agree_or_not(replicas: tuple[int, ...]) -> None:
-    with mock.patch.object(entries, "with_heads", wraps=entries.with_heads) as with_heads:
+    with mock.patch.object(sqlite_scans, "_bulk_heads", wraps=sqlite_scans._bulk_heads) as with_heads:
         objects, _, scans = asyncio.run(after([("put", "b/1", (0, 1)), ("put", "b/1", replicas)], 5))
     assert len(objects.items) == 1 and scans == 1
     assert with_heads.call_count == 1, "that is for the general list"

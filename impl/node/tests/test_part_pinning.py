@@ -21,7 +21,7 @@ from impl.node.tests.rig import context_of
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Failure, Reply, State
 from impl.protocol.tiering import on_confirm, on_invalidate
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, disk_stalled, head, opened
@@ -88,7 +88,7 @@ class Node:
 @asynccontextmanager
 async def node(directory: Path) -> AsyncIterator[Node]:
     async with opened(directory) as store:
-        parts = PartStore(Layout(directory), RealDisk())
+        parts = PartStore(DiskLayout(directory), RealDisk())
         others = Others(parts)
 
         topology = Mock(locate=lambda path: (SLOT, GROUP), groups=[GROUP] * (SLOT + 1), is_foreign=lambda path: False)
@@ -132,7 +132,7 @@ def test_a_part_that_is_lost_here_does_not_stand_in_the_way_of_what_comes_after(
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
-            (Layout(tmp_path).parts(SLOT) / ONE.digest).unlink()
+            (DiskLayout(tmp_path).parts(SLOT) / ONE.digest).unlink()
             one.others.error = ChecksumMismatch("nobody has it")
             assert isinstance(await one.accept(2, ONE), State)
 

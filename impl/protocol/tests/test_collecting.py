@@ -5,10 +5,10 @@ import pytest
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, present, vacant
 from impl.protocol.acceptor import is_unpromised, on_accept, on_prepare
 from impl.protocol.change import Change, apply
+from impl.protocol.garbage import is_forgettable, may_collect, may_have_accepted, needs_no_tombstone, on_collect
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.proposer import highest_accepted, window_has_passed
 from impl.protocol.tiering import on_confirm
-from impl.protocol.tombstones import is_forgettable, may_collect, may_have_accepted, needs_no_tombstone, on_collect
 
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
 OLD, TOMB, NEW = Ballot(1, "n1"), Ballot(2, "n2"), Ballot(3, "n3")

@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from impl.protocol.liveness import ASKED, SUSPECT_S, UNREACHED_S, VOUCH_S, Health, Probe, Rumour, View
+from impl.protocol.liveness import ASKED, SUSPECT_S, UNREACHED_S, VOUCH_S, Health, IndirectProbe, LivenessView, Rumour
 
 NAMES = ("n1", "n2", "n3", "n4")
 PING_S = 0.5
@@ -15,7 +15,7 @@ others = st.builds(Rumour, st.sampled_from(NAMES[1:]), ages, st.sampled_from([0,
 
 def merged(*batches: list[Rumour]) -> list[Rumour]:
     """What n1 would report after it received these."""
-    view = View("n1", 1, NAMES[1:])
+    view = LivenessView("n1", 1, NAMES[1:])
     for batch in batches:
         view.merge(batch, 0.0)
     return view.rumours()
@@ -33,7 +33,7 @@ def test_views_converge_whatever_the_order_and_repetition_of_rumours(
 
 @given(ages, st.sampled_from([1, 2]))
 def test_a_node_refutes_rumours_about_itself_and_its_earlier_incarnations(age: tuple[int, int], health: int) -> None:
-    view, other = View("n1", 1, NAMES[1:]), View("n2", 1, ("n1",))
+    view, other = LivenessView("n1", 1, NAMES[1:]), LivenessView("n2", 1, ("n1",))
     slander = Rumour("n1", age, health)
     other.merge([slander], 0.0)
     is_about_now = age >= (1, 1)
@@ -44,7 +44,7 @@ def test_a_node_refutes_rumours_about_itself_and_its_earlier_incarnations(age: t
 
 
 def test_a_node_that_nobody_reaches_is_suspected_and_then_down() -> None:
-    view = View("n1", 1, NAMES[1:])
+    view = LivenessView("n1", 1, NAMES[1:])
     view.merge([Rumour(name, (1, 1), 0) for name in NAMES[1:]], 0.0)
     asked = []
     times = [step * 0.1 for step in range(80)]
@@ -64,7 +64,7 @@ def test_a_node_that_nobody_reaches_is_suspected_and_then_down() -> None:
 
 def test_a_node_that_others_reach_is_not_suspected() -> None:
     """Only the connection between two nodes is broken: as long as another node vouches, the node is alive."""
-    view = View("n1", 1, NAMES[1:])
+    view = LivenessView("n1", 1, NAMES[1:])
     view.merge([Rumour(name, (1, 1), 0) for name in NAMES[1:]], 0.0)
     view.lost("n2")
     vouched = 0
@@ -79,15 +79,15 @@ def test_a_node_that_others_reach_is_not_suspected() -> None:
 
 
 def test_a_lost_connection_is_probed_at_once() -> None:
-    view = View("n1", 1, ("n2", "n3"))
+    view = LivenessView("n1", 1, ("n2", "n3"))
     view.merge([Rumour("n2", (1, 1), 0), Rumour("n3", (1, 1), 0)], 0.0)
     view.lost("n2")
-    assert view.tick(0.01) == [Probe("n2", ("n3",))]
+    assert view.tick(0.01) == [IndirectProbe("n2", ("n3",))]
     assert view.tick(0.02) == [], "and once"
 
 
 def test_a_draining_node_announces_it_and_can_take_it_back() -> None:
-    view, other = View("n1", 1, ("n2",)), View("n2", 1, ("n1",))
+    view, other = LivenessView("n1", 1, ("n2",)), LivenessView("n2", 1, ("n1",))
     before = view.rumours()
     for drains in (True, False):
         view.announce_draining(drains)
@@ -109,8 +109,8 @@ class Cluster(RuleBasedStateMachine):
         self.drains: set[str] = set()
         self.views = {name: self.fresh(name) for name in NAMES}
 
-    def fresh(self, name: str) -> View:
-        return View(name, self.incarnations[name], [other for other in NAMES if other != name])
+    def fresh(self, name: str) -> LivenessView:
+        return LivenessView(name, self.incarnations[name], [other for other in NAMES if other != name])
 
     @rule(a=st.sampled_from(NAMES), b=st.sampled_from(NAMES))
     def cut_or_mend(self, a: str, b: str) -> None:

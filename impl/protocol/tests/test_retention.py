@@ -5,11 +5,11 @@ from hypothesis import strategies as st
 
 from impl.model import Head
 from impl.protocol.change import Change, apply
-from impl.protocol.retention import Clearance, Lock, lock_of, quorum_time, with_lock
+from impl.protocol.retention import Clearance, ObjectLock, lock_of, quorum_time, with_lock
 
 times = st.integers(1, 4)
 locks = st.builds(
-    Lock, st.sampled_from([None, "GOVERNANCE", "COMPLIANCE"]), times, st.sampled_from([None, "ON", "OFF"])
+    ObjectLock, st.sampled_from([None, "GOVERNANCE", "COMPLIANCE"]), times, st.sampled_from([None, "ON", "OFF"])
 )
 changes = st.builds(
     Change,

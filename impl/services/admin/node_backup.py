@@ -15,7 +15,7 @@ from impl.config.cluster import NodeSettings
 from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.engines import ENGINES
-from impl.storage.layout import LOCK, STRIPING, Lock
+from impl.storage.layout import LOCK, STRIPING, DirectoryLock
 
 STAGING: Final = "restoring"
 _PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
@@ -108,5 +108,5 @@ def _label(node: NodeSettings) -> bytes:
 def _locked(node: NodeSettings) -> Iterator[None]:
     with ExitStack() as locks:
         for disk in node.disks:
-            locks.callback(Lock(disk.path).release)
+            locks.callback(DirectoryLock(disk.path).release)
         yield

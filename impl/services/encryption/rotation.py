@@ -32,7 +32,7 @@ from impl.errors import (
     NotArchived,
     NotReady,
 )
-from impl.keys.cluster_keys import Canary, ClusterKeys, State, Use
+from impl.keys.cluster_keys import Canary, ClusterKeys, KeyUse, State
 from impl.keys.master import MasterKeys, key_ids_in
 from impl.model import CONTROL_START, ENVELOPE, SYSTEM_START, UPLOADS_START, Attributes, Head, head_of
 from impl.node.interface import ObjectNode
@@ -117,7 +117,7 @@ class Rotation(Job):
             self.keys.require(canary)
             for name in older.values():
                 canary = self.keys.recorded(canary, ours.current[name])
-            canary = {key_id: Use(name) for key_id, name in older.items()} | canary  # imported objects may need them
+            canary = {key_id: KeyUse(name) for key_id, name in older.items()} | canary  # imported objects may need them
             return _moved(canary, [key_id for key_id in older if canary[key_id].state != "retired"], "retiring")
 
         await self.keys.change_canary(retiring)
@@ -181,7 +181,7 @@ class Rotation(Job):
             async for _, name, value in walk_sealed(self._node):
                 with suppress(BadSeal, NoSuchMasterKey):  # no key opens such an envelope
                     if envelope := envelope_of(((name, value),)):
-                        used |= dict.fromkeys(key_ids_in(name, value), Use(key_name(envelope.method.key_id)))
+                        used |= dict.fromkeys(key_ids_in(name, value), KeyUse(key_name(envelope.method.key_id)))
             await self.keys.change_canary(lambda canary: used | canary)
             await self._node.put(IMPORT_RECORDED, b"", condition=Condition("absent"), write_id=None, content_type="")
         return True
@@ -282,7 +282,7 @@ def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> A
 
 
 def _moved(canary: Canary, key_ids: Collection[str], state: State, retired_ms: int = 0) -> Canary:
-    return canary | {key_id: Use(canary[key_id].name, state, retired_ms) for key_id in key_ids}
+    return canary | {key_id: KeyUse(canary[key_id].name, state, retired_ms) for key_id in key_ids}
 
 
 def sealed_in(path: str, attributes: Attributes) -> Attributes:

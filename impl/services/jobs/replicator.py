@@ -10,7 +10,7 @@ from impl.config.apis import TargetSettings
 from impl.errors import AmberioError
 from impl.model import STATE_START, Attributes, Head, attribute, with_attribute
 from impl.node.interface import ObjectNode
-from impl.protocol.retention import Lock, lock_of
+from impl.protocol.retention import ObjectLock, lock_of
 from impl.services.encryption.service import Encryption
 from impl.services.encryption.streams import Content
 from impl.services.outbox.entries import Entry
@@ -41,13 +41,13 @@ class Outdated(AmberioError):
 class RemoteObject(Protocol):
     """The object in the destination, for one change. All methods raise Refused, Outdated, TargetUnavailable."""
 
-    async def put(self, content: Content, lock: Lock) -> str:
+    async def put(self, content: Content, lock: ObjectLock) -> str:
         """Write a version, and return its id there."""
 
     async def add_delete_marker(self) -> None:
         """Hide its current version."""
 
-    async def amend(self, copy: str, event: Event, version: Head, lock: Lock) -> None:
+    async def amend(self, copy: str, event: Event, version: Head, lock: ObjectLock) -> None:
         """Give the version with the id `copy` what the event has changed: tags, retention or legal hold."""
 
 
@@ -135,10 +135,10 @@ class Replicator:
         head = await self._node.head(path)
         return head.at(entry.applied.version) if head and entry.applied else None
 
-    def _lock(self, version: Head) -> Lock:
+    def _lock(self, version: Head) -> ObjectLock:
         """Without a retention that has ended, which no store would accept."""
         lock = lock_of(version.attributes)
-        return lock if lock.until_ms > self._node.quorum_time().earliest_ms else Lock(hold=lock.hold)
+        return lock if lock.until_ms > self._node.quorum_time().earliest_ms else ObjectLock(hold=lock.hold)
 
 
 def _place(target: TargetSettings, destination: Destination) -> str:

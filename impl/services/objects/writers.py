@@ -16,7 +16,7 @@ from impl.model import NULL_VERSION, Applied, Attributes, Head, Stored, WholeBod
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
-from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.s3_errors import NoSuchVersion, PreconditionFailed
 from impl.services.objects import events
 from impl.services.objects.versions import spelled
@@ -106,7 +106,7 @@ class _Writer:
         time, default = self._node.quorum_time(), configured.rule.default_retention
         if not time.earliest_ms:
             raise NoQuorum("too few nodes have reported their time to start a retention; try again")
-        return with_lock(attributes, Lock(default.mode, default.until_ms(time.latest_ms), asked.hold))
+        return with_lock(attributes, ObjectLock(default.mode, default.until_ms(time.latest_ms), asked.hold))
 
     async def _change(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
         if (stamp := self._origin.stamp) is None:

@@ -13,8 +13,7 @@ import msgspec
 from impl.environment import Clock
 from impl.errors import ChecksumMismatch, NeverWritten, Overloaded
 from impl.model import CONTROL_START
-from impl.services.volumes.log.objects import Backing, Home, Objects, Ref
-from impl.services.volumes.log.store import Found
+from impl.services.volumes.log.objects import Backing, Home, Ref, TaggedValue, VolumeObjects
 
 CATALOG: Final = CONTROL_START + "volumes"
 TRIES_MAX: Final = 20
@@ -32,7 +31,7 @@ class Qos(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     burst_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 1.0
 
 
-class Holder(msgspec.Struct, frozen=True):
+class VolumeHolder(msgspec.Struct, frozen=True):
     """The process that a volume is attached to."""
 
     node: str
@@ -73,7 +72,7 @@ class Volume(msgspec.Struct, frozen=True, omit_defaults=True):
     size_bytes: int
     created_ms: int
     epoch: int = 0
-    holder: Holder | None = None
+    holder: VolumeHolder | None = None
     snapshots: str = ""
     origin: str = ""
     hosts: tuple[str, ...] = ()
@@ -94,18 +93,18 @@ class Volumes(dict[str, Volume]):
         self[name] = msgspec.structs.replace(self[name], **fields)
         return self[name]
 
-    def hand_over(self, name: str, holder: Holder | None) -> Volume:
+    def hand_over(self, name: str, holder: VolumeHolder | None) -> Volume:
         """Begin a volume's next epoch (spec: Claim)."""
         return self.edit(name, holder=holder, epoch=self[name].epoch + 1)
 
 
-class Catalog:
+class VolumeCatalog:
     """One node's access to the catalog."""
 
     def __init__(self, backing: Backing, clock: Clock) -> None:
         self.backing = backing
         self.clock = clock
-        self._known: tuple[Found | None, Volumes] = None, Volumes()
+        self._known: tuple[TaggedValue | None, Volumes] = None, Volumes()
         self._turn = asyncio.Lock()
 
     async def read(self) -> Volumes:
@@ -128,7 +127,7 @@ class Catalog:
                     if (await self._read())[0] == revision:
                         raise
                     continue
-                value = Found(revision + 1, msgspec.json.encode(list(edited.values())))
+                value = TaggedValue(revision + 1, msgspec.json.encode(list(edited.values())))
                 if await self.backing.store.put(CATALOG, value, expected=revision):
                     return result
                 await self.clock.sleep(BACKOFF_S * attempt * self.backing.random.uniform())
@@ -138,7 +137,7 @@ class Catalog:
         """The snapshots of a volume by name, oldest first."""
         if not volume.snapshots:
             return {}
-        body = await Objects(self.backing, volume.home).extent(volume.snapshots)
+        body = await VolumeObjects(self.backing, volume.home).extent(volume.snapshots)
         return {each.name: each for each in msgspec.msgpack.decode(body, type=list[Snapshot])}
 
     async def snapshot(self, volume: Volume, name: str) -> Snapshot:
@@ -153,7 +152,7 @@ class Catalog:
     async def store_snapshots(self, volume: Volume, snapshots: dict[str, Snapshot]) -> str:
         """Store a list of snapshots, and return the value for `Volume.snapshots`."""
         body = msgspec.msgpack.encode(list(snapshots.values()))
-        return await Objects(self.backing, volume.home).put(0, body) if snapshots else ""
+        return await VolumeObjects(self.backing, volume.home).put(0, body) if snapshots else ""
 
     async def _read(self) -> tuple[int, Volumes]:
         known, volumes = self._known

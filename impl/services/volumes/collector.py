@@ -13,10 +13,9 @@ from typing import Final
 
 import msgspec
 
-from impl.services.volumes.catalog import Catalog, Volume, Volumes
+from impl.services.volumes.catalog import Volume, VolumeCatalog, Volumes
 from impl.services.volumes.log.journal import JOURNALS_START, Journal
-from impl.services.volumes.log.objects import OBJECTS_START, origin_of
-from impl.services.volumes.log.store import each
+from impl.services.volumes.log.objects import OBJECTS_START, each, origin_of
 
 CANDIDATES_MAX: Final = 200_000
 """Paths that are judged at a time; the maps of a family that has more are read several times."""
@@ -29,11 +28,11 @@ class Collected(msgspec.Struct):
     size_bytes: int = 0
 
 
-class Collector:
+class VolumeCollector:
     """Any number of them may run at once, on any nodes."""
 
-    def __init__(self, catalog: Catalog) -> None:
-        self._catalog = Catalog(
+    def __init__(self, catalog: VolumeCatalog) -> None:
+        self._catalog = VolumeCatalog(
             catalog.backing, catalog.clock
         )  # its own, or attachments would queue behind its marking
         self._store = catalog.backing.store

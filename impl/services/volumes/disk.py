@@ -7,19 +7,59 @@ a crash. Hosts cache what they have just written, which makes such reads rare.
 import asyncio
 import contextlib
 import hashlib
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
+from impl import metrics
+from impl.environment import Clock
 from impl.errors import AmberioError, ChecksumMismatch, InvalidArgument, RangeNotSatisfiable, VolumeDenied, VolumeLost
-from impl.services.volumes.catalog import Catalog, Qos, Snapshot, Volume
-from impl.services.volumes.log.journal import Journal
-from impl.services.volumes.log.objects import MIB, Ref
-from impl.services.volumes.log.runs import Range, Run, joined
-from impl.services.volumes.log.store import AT_ONCE, each
-from impl.services.volumes.log.trace import SECTOR_BYTES
-from impl.services.volumes.log.writer import Writer
-from impl.services.volumes.meter import Meter
+from impl.services.volumes.catalog import Qos, Snapshot, Volume, VolumeCatalog
+from impl.services.volumes.log.journal import SECTOR_BYTES, Journal, sampled
+from impl.services.volumes.log.objects import CONCURRENCY, MIB, Ref, each
+from impl.services.volumes.log.runs import BlockRun, Range, joined
+from impl.services.volumes.log.writer import VolumeWriter
+
+RECHECK_S: Final = 0.25
+"""How soon a request that waits notices a change of the limits."""
+EPSILON_S: Final = 1e-6
+
+
+class VolumeMeter:
+    """Statistics by operation, and two token buckets: one of requests, and one of bytes."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.times = defaultdict[str, metrics.Distribution](metrics.VOLUME_REQUEST_SECONDS.series)
+        self.size_bytes = Counter[str]()
+        self.errors = Counter[str]()
+        self.throttled_s = 0.0
+        self._clock = clock
+        self._queue = asyncio.Lock()
+        self._taken = [0.0, 0.0]
+        self._refilled_s = clock.monotonic_s()
+
+    async def throttle(self, size_bytes: int, limits: Callable[[], Awaitable[Qos]]) -> None:
+        """Wait until the limits allow a request, in order of arrival. One that is larger than a burst waits longer."""
+        async with self._queue:
+            self._refill(qos := await limits())
+            self._taken = [self._taken[0] + 1, self._taken[1] + size_bytes]
+            while (wait_s := min(self._refill(qos), RECHECK_S)) > EPSILON_S:
+                await self._clock.sleep(wait_s)
+                self.throttled_s += wait_s
+                qos = await limits()
+
+    def _refill(self, qos: Qos) -> float:
+        """Give back the tokens of the time that has passed. Returns how long it takes until no bucket is overdrawn."""
+        now_s = self._clock.monotonic_s()
+        passed_s, self._refilled_s = now_s - self._refilled_s, now_s
+        wait_s = 0.0
+        for index, rate in enumerate((qos.iops, qos.bytes_per_s)):
+            self._taken[index] = max(self._taken[index] - rate * passed_s, 0.0) if rate else 0.0
+            if rate:
+                wait_s = max(wait_s, self._taken[index] / rate - qos.burst_s)
+        return wait_s
+
 
 READ_AHEAD_BYTES: Final = 4 * MIB
 STATUS_BYTES_MAX: Final = 128 * MIB
@@ -55,21 +95,23 @@ def admits(volume: Volume, client: str | None) -> bool:
     return client is None or not volume.hosts or client in volume.hosts
 
 
-class Disk:
+class VolumeDevice:
     """One client's access; read-only unless `source` is a writer. Ranges are in bytes, and consist of whole sectors.
 
     Requests raise InvalidArgument or RangeNotSatisfiable for a bad range, VolumeDenied, VolumeLost if the volume must
     be opened again, and the errors of the cluster.
     """
 
-    def __init__(self, catalog: Catalog, export: Export, source: Writer | Journal, meter: Meter) -> None:
+    def __init__(
+        self, catalog: VolumeCatalog, export: Export, source: VolumeWriter | Journal, meter: VolumeMeter
+    ) -> None:
         self.volume = export.volume
         self.is_read_only = export.is_read_only
         self.uid = export.uid
         self.catalog = catalog
         self._export = export
-        self._writer = source if isinstance(source, Writer) else None
-        self._journal = source.journal if isinstance(source, Writer) else source
+        self._writer = source if isinstance(source, VolumeWriter) else None
+        self._journal = source.journal if isinstance(source, VolumeWriter) else source
         self._tree = self._journal.tree
         self._meter = meter
         self._following = asyncio.Lock()
@@ -82,7 +124,7 @@ class Disk:
         return (self._export.snapshot or self.volume).size_bytes
 
     @property
-    def writer(self) -> Writer:
+    def writer(self) -> VolumeWriter:
         """The volume's writer. Raises VolumeDenied if this disk is read-only."""
         if self._writer is None:
             raise VolumeDenied(f"this export of {self.volume.name} is read-only; write to a clone")
@@ -115,18 +157,18 @@ class Disk:
 
     async def write(self, start: int, content: bytes, is_durable: bool = False) -> None:
         """Write atomically; with `is_durable` (FUA), return only once it is flushed."""
-        await self._change("write", Run(start, start + len(content), content), is_durable)
+        await self._change("write", BlockRun(start, start + len(content), content), is_durable)
 
     async def discard(self, start: int, end: int, is_durable: bool = False) -> None:
         """Free a range, which then reads as zeros."""
-        await self._change("discard", Run(start, end), is_durable)
+        await self._change("discard", BlockRun(start, end), is_durable)
 
     async def modify(self, start: int, end: int, edit: Callable[[bytes], bytes]) -> None:
         """Replace a range, durably, with what `edit` makes of it, unless that raises. No write comes in between."""
         async with self._request("write", (start, end), end - start):
             async with self.writer.turn:
                 _, content = await self._look(self._tree.read, start, end)
-                await self.writer.write(Run(start, end, edit(content)))
+                await self.writer.write(BlockRun(start, end, edit(content)))
             await self.writer.flush(start, end)
 
     async def flush(self) -> None:
@@ -176,7 +218,7 @@ class Disk:
     async def _limits(self) -> Qos:
         return (await self.refresh()).qos
 
-    async def _change(self, operation: str, run: Run, is_durable: bool) -> None:
+    async def _change(self, operation: str, run: BlockRun, is_durable: bool) -> None:
         async with self._request(operation, (run.start, run.end), len(run.content)):
             async with self.writer.turn:
                 if run.size_bytes:
@@ -185,7 +227,7 @@ class Disk:
                 await self.writer.flush(run.start, run.end)
 
     async def _look(
-        self, at: Callable[[Ref, int, int, list[Run]], Awaitable[Result]], start: int, end: int
+        self, at: Callable[[Ref, int, int, list[BlockRun]], Awaitable[Result]], start: int, end: int
     ) -> tuple[int, Result]:
         """Apply a method of the tree to the current image; returns the number of its record, too."""
         journal = self._journal
@@ -218,7 +260,7 @@ class Disk:
         with contextlib.suppress(AmberioError):  # a read that needs these bytes will report it
             runs = await self._tree.runs(self._journal.root, start, end, self._journal.tail.within(start, end))
             extents = list(dict.fromkeys(run.extent for run in runs if run.extent))
-            await each(self._tree.objects.extent, extents[:AT_ONCE])
+            await each(self._tree.objects.extent, extents[:CONCURRENCY])
 
     def _trace_begin(self, start: int, end: int) -> str:
         trace = self._journal.trace
@@ -228,10 +270,10 @@ class Disk:
         if self._writer is None:
             trace.emit("BeginRead", request=request)
         else:
-            trace.emit("Begin", request=request, epoch=self._writer.epoch, values=trace.values(start, end))
+            trace.emit("Begin", request=request, epoch=self._writer.epoch, values=sampled(trace, start, end))
         return request
 
     def _trace_response(self, request: str, seq: int, start: int = 0, content: bytes = b"") -> None:
         if request:
-            values = self._journal.trace.values(start, start + len(content), content)
+            values = sampled(self._journal.trace, start, start + len(content), content)
             self._journal.trace.emit("Respond", request=request, number=seq, values=values)

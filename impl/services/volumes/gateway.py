@@ -13,17 +13,16 @@ from typing import Final
 import structlog
 
 from impl.errors import AmberioError, VolumeConflict, VolumeDenied
-from impl.services.volumes.catalog import Catalog, Holder, Volume, Volumes
-from impl.services.volumes.disk import Disk, Export, admits
+from impl.services.volumes.catalog import Volume, VolumeCatalog, VolumeHolder, Volumes
+from impl.services.volumes.disk import Export, VolumeDevice, VolumeMeter, admits
 from impl.services.volumes.log import cleaning
 from impl.services.volumes.log.journal import Journal
 from impl.services.volumes.log.objects import MIB
-from impl.services.volumes.log.writer import Writer
-from impl.services.volumes.meter import Meter
+from impl.services.volumes.log.writer import VolumeWriter
 
 LIVE: Final = "live"
 """`NAME@live` is a read-only export that follows the volume's journal, from any node."""
-LOOK_EVERY_S: Final = 0.5
+MAINTAIN_EVERY_S: Final = 0.5
 LINGER_S: Final = 1.0
 """How long a volume stays attached without a client."""
 RESERVED_S: Final = 60.0
@@ -45,7 +44,7 @@ class _Attachment:
 
     name: str
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
-    writer: Writer | None = None
+    writer: VolumeWriter | None = None
     is_claimed: bool = False
     clients: int = 0
     kept_until_s: float = 0.0
@@ -58,10 +57,10 @@ class _Attachment:
 class Gateway:
     """Opens volumes for the clients of the node `me`. `is_alive` guesses whether another holder still runs."""
 
-    def __init__(self, catalog: Catalog, me: Holder, is_alive: Callable[[Holder], bool]) -> None:
+    def __init__(self, catalog: VolumeCatalog, me: VolumeHolder, is_alive: Callable[[VolumeHolder], bool]) -> None:
         self.catalog = catalog
         self.me = me
-        self.meters: dict[str, Meter] = {}
+        self.meters: dict[str, VolumeMeter] = {}
         self._is_alive = is_alive
         self._clock = catalog.clock
         self._attachments: dict[str, _Attachment] = {}
@@ -87,20 +86,20 @@ class Gateway:
         return Export(volumes[name], client, bool(at), found)
 
     @contextlib.asynccontextmanager
-    async def open(self, export: Export, wait_s: float = WAIT_S) -> AsyncIterator[Disk]:
+    async def open(self, export: Export, wait_s: float = WAIT_S) -> AsyncIterator[VolumeDevice]:
         """Use an export. Raises VolumeConflict if it is writable, and still attached to another node after `wait_s`."""
         volume, backing = export.volume, self.catalog.backing
-        meter = self.meters.setdefault(volume.name, Meter(self._clock))
+        meter = self.meters.setdefault(volume.name, VolumeMeter(self._clock))
         if export.snapshot is not None:
-            yield Disk(self.catalog, export, Journal(backing, volume.home, export.snapshot.root), meter)
+            yield VolumeDevice(self.catalog, export, Journal(backing, volume.home, export.snapshot.root), meter)
         elif export.is_read_only:
             journal = Journal(backing, volume.home)
             await journal.load()
-            yield Disk(self.catalog, export, journal, meter)
+            yield VolumeDevice(self.catalog, export, journal, meter)
         else:
             await self._wait(volume.name, self.is_elsewhere, wait_s)
             async with self._held(volume.name, LINGER_S, is_forced=False) as writer:
-                yield Disk(self.catalog, export, writer, meter)
+                yield VolumeDevice(self.catalog, export, writer, meter)
 
     async def attach(self, name: str) -> None:
         """Take a volume over from any node, whose clients lose their unflushed writes, and keep it for RESERVED_S."""
@@ -134,7 +133,7 @@ class Gateway:
         if self.is_used(volume):
             raise _in_use(volume)
 
-    async def compact(self, volume: Volume, writer: Writer) -> int:
+    async def compact(self, volume: Volume, writer: VolumeWriter) -> int:
         """Empty a volume's sparse extents, unless snapshots may share them. Returns the number of bytes moved."""
         snapshots = (await self.catalog.snapshots(volume)).values()
         shared = [snapshot.seq for snapshot in snapshots if snapshot.journal == volume.home.journal]
@@ -169,7 +168,7 @@ class Gateway:
             await self._clock.sleep(POLL_S)
 
     @contextlib.asynccontextmanager
-    async def _held(self, name: str, linger_s: float, *, is_forced: bool) -> AsyncIterator[Writer]:
+    async def _held(self, name: str, linger_s: float, *, is_forced: bool) -> AsyncIterator[VolumeWriter]:
         attachment = self._attachments.setdefault(name, _Attachment(name))
         attachment.clients += 1
         try:
@@ -180,7 +179,7 @@ class Gateway:
             attachment.clients -= 1
             attachment.kept_until_s = self._clock.monotonic_s() + linger_s
 
-    async def _writer(self, attachment: _Attachment, is_forced: bool) -> Writer:
+    async def _writer(self, attachment: _Attachment, is_forced: bool) -> VolumeWriter:
         """The volume's writer on this node; a new one, unless the present one is still in charge."""
         name = attachment.name
 
@@ -196,7 +195,7 @@ class Gateway:
                 return old
             old.fail(f"{name} was detached from this node")
         volume = await self.catalog.change(claim)
-        writer = Writer(Journal(self.catalog.backing, volume.home), volume.epoch)
+        writer = VolumeWriter(Journal(self.catalog.backing, volume.home), volume.epoch)
         writer.journal.trace.emit("Claim", epoch=volume.epoch)
         await writer.take_over()
         log.info("attached", volume=name, epoch=volume.epoch)
@@ -212,7 +211,7 @@ class Gateway:
         except AmberioError as error:  # the next look tries again
             log.warning("the maintenance of a volume failed", volume=attachment.name, reason=str(error))
 
-    async def _tidy(self, attachment: _Attachment, writer: Writer) -> None:
+    async def _tidy(self, attachment: _Attachment, writer: VolumeWriter) -> None:
         now_s, changed_bytes = self._clock.monotonic_s(), writer.changed_bytes
         if changed_bytes != attachment.changed[0]:
             attachment.changed = changed_bytes, now_s

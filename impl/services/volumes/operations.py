@@ -1,6 +1,8 @@
 """Operations on volumes and snapshots. Each is one atomic change of the catalog, and works from any node.
 
 Spec: Sharing.tla. All raise NeverWritten for a name that does not exist, and the errors of `Catalog.change`.
+
+Export, import and backup consist of *deltas*: the difference between two images of a volume, in pieces.
 """
 
 import re
@@ -10,10 +12,12 @@ import msgspec
 
 from impl.errors import InvalidArgument, VolumeConflict
 from impl.services.volumes.catalog import Snapshot, Volume, Volumes
+from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.gateway import LIVE, Gateway
-from impl.services.volumes.log.journal import Journal, Record
-from impl.services.volumes.log.objects import EMPTY, Home, Layout, Ref
-from impl.services.volumes.log.trace import SAMPLED_BYTES, SECTOR_BYTES
+from impl.services.volumes.log.journal import SAMPLED_BYTES, SECTOR_BYTES, Journal, JournalRecord, sampled
+from impl.services.volumes.log.objects import EMPTY, Home, Ref, VolumeLayout
+from impl.services.volumes.log.runs import alternating
+from impl.services.volumes.log.tree import ExtentMap
 
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}")
 """What iSCSI allows in the name of a target."""
@@ -30,9 +34,9 @@ class Operations:
         self._catalog = gateway.catalog
         self._backing = gateway.catalog.backing
 
-    async def create(self, name: str, size_bytes: int, layout: Layout | None = None) -> Volume:
+    async def create(self, name: str, size_bytes: int, layout: VolumeLayout | None = None) -> Volume:
         """Create a volume of zeros, which takes no space."""
-        home = Home(self._backing.new_id(), "", layout or Layout())
+        home = Home(self._backing.new_id(), "", layout or VolumeLayout())
         _check_size(size_bytes, SECTOR_BYTES, home.layout)
         return await self._catalog.change(lambda volumes: self._add(volumes, name, size_bytes, home, EMPTY))
 
@@ -123,7 +127,7 @@ class Operations:
         """Start a journal in the same family, with this image (spec: Create)."""
         journal = Journal(self._backing, msgspec.structs.replace(beside, journal=self._backing.new_id()))
         journal.trace.emit("Create", slots=beside.layout.slots, values=await _sampled(journal, root))
-        await journal.append(Record(1, 0, 0, root))
+        await journal.append(JournalRecord(1, 0, 0, root))
         return journal.home
 
     async def _capture(self, volume: Volume, name: str) -> Snapshot:
@@ -140,7 +144,7 @@ async def _sampled(journal: Journal, root: Ref) -> list[int]:
     """For the trace: what a stored map really holds."""
     if not journal.trace.is_on:
         return []
-    return journal.trace.values(0, SAMPLED_BYTES, await journal.tree.read(root, 0, SAMPLED_BYTES))
+    return sampled(journal.trace, 0, SAMPLED_BYTES, await journal.tree.read(root, 0, SAMPLED_BYTES))
 
 
 def _check_name(name: str) -> None:
@@ -148,10 +152,57 @@ def _check_name(name: str) -> None:
         raise InvalidArgument(f"the name is {name[:80]!r}; use 1 to 63 lower-case letters, digits, '.' or '-'")
 
 
-def _check_size(size_bytes: int, least_bytes: int, layout: Layout) -> None:
+def _check_size(size_bytes: int, least_bytes: int, layout: VolumeLayout) -> None:
     most_bytes = layout.span_bytes(layout.height)
     if size_bytes % SECTOR_BYTES or not least_bytes <= size_bytes <= most_bytes:
         raise InvalidArgument(
             f"the size is {size_bytes} bytes; use a multiple of {SECTOR_BYTES} from {least_bytes} to {most_bytes}: "
             "a volume never shrinks"
         )
+
+
+CONTENT_BYTES_MAX: Final = 512 * 1024
+"""With this much content, a delta fits into a request of the admin API."""
+PIECES_MAX: Final = 1024
+
+
+class DeltaPiece(msgspec.Struct, frozen=True):
+    """The bytes [start, end) of a volume; without content, they are zeros."""
+
+    start: int
+    end: int
+    content: bytes = b""
+
+
+class Delta(msgspec.Struct, frozen=True):
+    """Pieces in ascending order. `next_start` is where the following delta begins; None after the last."""
+
+    pieces: list[DeltaPiece]
+    next_start: int | None = None
+
+
+async def delta_of(tree: ExtentMap, since: Ref, snapshot: Snapshot, start: int) -> Delta:
+    """The first changes, from `start` on, that turn the image `since` into the snapshot."""
+    pieces: list[DeltaPiece] = []
+    room = CONTENT_BYTES_MAX
+    async for changed in tree.differences(since, snapshot.root, start, snapshot.size_bytes):
+        mapped = [(run.start, run.end) for run in await tree.runs(snapshot.root, *changed)]
+        for low, high, is_mapped in alternating(mapped, *changed):
+            end = min(high, low + room) if is_mapped else high
+            pieces.append(DeltaPiece(low, end, await tree.read(snapshot.root, low, end) if is_mapped else b""))
+            room -= len(pieces[-1].content)
+            if not room or len(pieces) == PIECES_MAX:
+                return Delta(pieces, end)
+    return Delta(pieces)
+
+
+async def apply_delta(disk: VolumeDevice, pieces: list[DeltaPiece]) -> None:
+    """Write pieces, and flush. Raises InvalidArgument if one's content is not as long as its range."""
+    for piece in pieces:
+        if not piece.content:
+            await disk.discard(piece.start, piece.end)
+        elif len(piece.content) == piece.end - piece.start:
+            await disk.write(piece.start, piece.content)
+        else:
+            raise InvalidArgument(f"the piece from {piece.start} to {piece.end} has {len(piece.content)} bytes")
+    await disk.flush()

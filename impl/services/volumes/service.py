@@ -15,13 +15,12 @@ from impl.errors import AmberioError, DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
-from impl.services.volumes.catalog import Catalog, Holder
-from impl.services.volumes.collector import Collector
-from impl.services.volumes.gateway import LOOK_EVERY_S, Gateway
-from impl.services.volumes.log.objects import Backing
-from impl.services.volumes.log.store import Found
-from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
+from impl.services.volumes.collector import VolumeCollector
+from impl.services.volumes.gateway import MAINTAIN_EVERY_S, Gateway
+from impl.services.volumes.log.objects import Backing, TaggedValue
 from impl.services.volumes.operations import Operations
+from impl.trace import SharedTrace
 
 RETRY_S: Final = 0.1
 PAGE: Final = 1000
@@ -33,16 +32,16 @@ class VolumeService(Job):
     """The volumes of one node, with their metrics."""
 
     def __init__(
-        self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: Trace | None = None
+        self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: SharedTrace | None = None
     ) -> None:
         self._node = node
         self._backing = Backing(NodeStore(node, clock, random, settings.timeout_s), random, settings.cache_bytes, trace)
-        catalog = Catalog(self._backing, clock)
-        self.gateway = Gateway(catalog, Holder(node.node_id, node.incarnation), self._is_alive)
+        catalog = VolumeCatalog(self._backing, clock)
+        self.gateway = Gateway(catalog, VolumeHolder(node.node_id, node.incarnation), self._is_alive)
         self.operations = Operations(self.gateway)
-        self.collector = Collector(catalog)
+        self.collector = VolumeCollector(catalog)
         self.tasks = (
-            BackgroundTask("volumes", self.gateway.look, every(clock, LOOK_EVERY_S), waits_first=True),
+            BackgroundTask("volumes", self.gateway.look, every(clock, MAINTAIN_EVERY_S), waits_first=True),
             BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), waits_first=True),
         )
 
@@ -63,7 +62,7 @@ class VolumeService(Job):
         yield metrics.VOLUME_CACHE_BYTES.of(extents.size_bytes + self._backing.pages.size_bytes)
         yield metrics.VOLUME_CACHE_READS.by({("hit",): extents.hits, ("miss",): extents.misses})
 
-    def _is_alive(self, holder: Holder) -> bool:
+    def _is_alive(self, holder: VolumeHolder) -> bool:
         return any(
             member.node_id == holder.node
             and member.status != "down"
@@ -85,10 +84,10 @@ class NodeStore:
         self._random = random
         self._timeout_s = timeout_s
 
-    async def get(self, path: str, known: Found | None = None) -> Found | None:
+    async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
         return await self._patiently(partial(self._get, path, known))
 
-    async def put(self, path: str, value: Found, expected: int | None = None) -> bool:
+    async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         condition = NO_CONDITION
         if expected is not None:
             condition = Condition("etag_is", str(expected)) if expected else Condition("absent")
@@ -105,7 +104,7 @@ class NodeStore:
                 yield path, int(head.etag or 0)
             after = page.next_after
 
-    async def _get(self, path: str, known: Found | None) -> Found | None:
+    async def _get(self, path: str, known: TaggedValue | None) -> TaggedValue | None:
         head = await self._node.head(path)
         if head is None or head.etag is None:
             return None
@@ -113,10 +112,10 @@ class NodeStore:
         if known is not None and known.tag == tag:
             return known
         if head.body is not None:
-            return Found(tag, head.body)
-        return Found(tag, b"".join([piece async for piece in self._node.body(path, head, 0, head.size_bytes)]))
+            return TaggedValue(tag, head.body)
+        return TaggedValue(tag, b"".join([piece async for piece in self._node.body(path, head, 0, head.size_bytes)]))
 
-    async def _put(self, path: str, value: Found, condition: Condition, write_id: str) -> bool:
+    async def _put(self, path: str, value: TaggedValue, condition: Condition, write_id: str) -> bool:
         stored = Stored(value.body, (), len(value.body), str(value.tag))
         if len(value.body) > INLINE_BODY_BYTES_MAX:
             in_parts = await self._node.store(path, WholeBody(value.body), INLINE_BODY_BYTES_MAX)

@@ -8,7 +8,7 @@ Changes = Mapping[str, bytes | None]
 """The new value of each key; None removes it."""
 
 
-class Backend(Protocol):
+class KeyValueBackend(Protocol):
     """All methods block, and raise the errors of `impl/storage/engine.py`. One thread calls them, and others `get`.
 
     Values carry checksums, and the set of all values a digest. So a backend need not notice a value that has rotted or

@@ -10,8 +10,8 @@ from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, DiskState, Put
 from impl.storage.keyvalue import records
-from impl.storage.keyvalue.backend import Backend, Changes
-from impl.storage.keyvalue.index import LOST, Entry, entry_of
+from impl.storage.keyvalue.backend import Changes, KeyValueBackend
+from impl.storage.keyvalue.index import LOST, IndexEntry, entry_of
 from impl.storage.keyvalue.records import (
     DIGEST,
     EVENTS,
@@ -22,11 +22,11 @@ from impl.storage.keyvalue.records import (
     REGISTERS,
     BadRecord,
     Digest,
-    Node,
-    Stored,
+    NodeRecord,
+    RegisterRecord,
     pack,
 )
-from impl.storage.keyvalue.view import Contents, KeyValueView
+from impl.storage.keyvalue.view import KeyValueContents, KeyValueView
 from impl.storage.layout import replacement
 from impl.storage.listing import deletion_of, without_body
 
@@ -37,8 +37,8 @@ class KeyValueEngine(KeyValueView):
     has_snapshots = False
     needs_structure_check = True
 
-    def __init__(self, backend: Backend) -> None:
-        super().__init__(Contents(backend))
+    def __init__(self, backend: KeyValueBackend) -> None:
+        super().__init__(KeyValueContents(backend))
         self.place = backend.place
         self._backend = backend
         self._state = DiskState()
@@ -71,7 +71,7 @@ class KeyValueEngine(KeyValueView):
         state = self._state.after(batch)
         registers = self._registers(batch)
         changes = self._others(batch, state)
-        entries: dict[str, Entry | None] = dict.fromkeys(batch.gone)
+        entries: dict[str, IndexEntry | None] = dict.fromkeys(batch.gone)
         changes |= {REGISTERS + path: None for path in batch.gone}
         for path, (stored, body) in registers.items():
             changes[REGISTERS + path], entries[path] = pack(REGISTERS + path, stored, body), entry_of(stored)
@@ -112,7 +112,7 @@ class KeyValueEngine(KeyValueView):
 
     def check_structure(self, is_cancelled: Callable[[], bool]) -> bool:
         checksums = self._contents.checksums
-        kinds: dict[str, type] = {NODE: Node} | {f"{FLOORS}{slot}": Register for slot in self._state.floors}
+        kinds: dict[str, type] = {NODE: NodeRecord} | {f"{FLOORS}{slot}": Register for slot in self._state.floors}
         try:
             for key in filter(checksums.__contains__, kinds):
                 self._contents.get(key, kinds[key])
@@ -137,7 +137,7 @@ class KeyValueEngine(KeyValueView):
     def abandon(self) -> None:
         self._backend.close()
 
-    def _registers(self, batch: Batch) -> dict[str, tuple[Stored, bytes]]:
+    def _registers(self, batch: Batch) -> dict[str, tuple[RegisterRecord, bytes]]:
         """The registers that a batch writes, with their bodies."""
         written = {put.path: self._stored(put) for put in batch.puts}
         for path, ballot in batch.agreed:
@@ -146,7 +146,7 @@ class KeyValueEngine(KeyValueView):
                 written[path] = msgspec.structs.replace(found[0], is_agreed=True), found[1]
         return written
 
-    def _stored(self, put: Put) -> tuple[Stored, bytes]:
+    def _stored(self, put: Put) -> tuple[RegisterRecord, bytes]:
         register, head = put.register, put.register.head
         before = self._index.entries.get(put.path, LOST)
         is_agreed = before.is_agreed and (before.accepted, before.deletion) == (
@@ -155,16 +155,16 @@ class KeyValueEngine(KeyValueView):
         )
         is_unshipped = register.waits_for_archive(put.is_tiered)
         if head is None or head.body is None:
-            return Stored(put.slot, register, False, is_agreed, is_unshipped), b""
+            return RegisterRecord(put.slot, register, False, is_agreed, is_unshipped), b""
         unbodied = msgspec.structs.replace(register, head=without_body(head))
-        return Stored(put.slot, unbodied, True, is_agreed, is_unshipped), head.body
+        return RegisterRecord(put.slot, unbodied, True, is_agreed, is_unshipped), head.body
 
-    def _fresh(self, path: str, ballot: Ballot) -> tuple[Stored, bytes] | None:
+    def _fresh(self, path: str, ballot: Ballot) -> tuple[RegisterRecord, bytes] | None:
         """The record of a deletion at this ballot that is not agreed on yet; not if it has rotted."""
         entry = self._index.entries.get(path, LOST)
         if entry.deletion and not entry.is_agreed and entry.accepted == ballot:
             with suppress(BadRecord):
-                return self._contents.get(REGISTERS + path, Stored)
+                return self._contents.get(REGISTERS + path, RegisterRecord)
         return None
 
     def _others(self, batch: Batch, state: DiskState) -> dict[str, bytes | None]:
@@ -184,7 +184,7 @@ class KeyValueEngine(KeyValueView):
         for path, etag, part, digest in batch.imported:
             put(records.imported_key(path, etag, part), digest)
         if batch.numbers or (batch.disk_generations, batch.behind, batch.disks) != (None, None, None):
-            put(NODE, Node(dict(state.numbers), dict(state.disk_generations), sorted(state.behind), state.disks))
+            put(NODE, NodeRecord(dict(state.numbers), dict(state.disk_generations), sorted(state.behind), state.disks))
         return changes
 
     def _digest_after(self, changes: Changes) -> Digest:
@@ -196,7 +196,7 @@ class KeyValueEngine(KeyValueView):
             values ^= (before or 0) ^ (0 if value is None else records.checksum_of(value))
         return Digest(FORMAT, keys, values)
 
-    def _note(self, batch: Batch, changes: Changes, entries: dict[str, Entry | None]) -> None:
+    def _note(self, batch: Batch, changes: Changes, entries: dict[str, IndexEntry | None]) -> None:
         """Bring what is in memory up to a commit."""
         contents = self._contents
         for key, value in changes.items():
@@ -238,7 +238,7 @@ class KeyValueEngine(KeyValueView):
         value = self._backend.get(key)
         try:
             if key.startswith(REGISTERS):
-                self._index.change(key.removeprefix(REGISTERS), entry_of(records.unpack(key, value, Stored)[0]))
+                self._index.change(key.removeprefix(REGISTERS), entry_of(records.unpack(key, value, RegisterRecord)[0]))
             elif key.startswith(FLOORS):
                 floor, _ = records.unpack(key, value, Register)
                 floors[int(key.removeprefix(FLOORS))] = floor
@@ -247,7 +247,7 @@ class KeyValueEngine(KeyValueView):
             elif key.startswith(IMPORTED):
                 records.unpack(key, value, str)
             else:
-                node, _ = records.unpack(key, value, Node)
+                node, _ = records.unpack(key, value, NodeRecord)
                 self._state = DiskState(node.numbers, {}, node.disk_generations, frozenset(node.behind), node.disks)
         except BadRecord:
             if key.startswith(REGISTERS):

@@ -9,11 +9,11 @@ from sortedcontainers import SortedList
 
 from impl.model import NO_BALLOT, Ballot
 from impl.storage.engine import Waiting
-from impl.storage.keyvalue.records import Stored
+from impl.storage.keyvalue.records import RegisterRecord
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):
+class IndexEntry(msgspec.Struct, frozen=True, gc=False):
     """`unshipped` has the time and size of a head that waits for the archive; `unfinalized` its generation there."""
 
     slot: int
@@ -25,14 +25,14 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     is_quarantined: bool = False
 
 
-LOST: Final = Entry(-1, NO_BALLOT)
+LOST: Final = IndexEntry(-1, NO_BALLOT)
 """For a record that had rotted before the start: only its path is known."""
 
 
-def entry_of(stored: Stored) -> Entry:
+def entry_of(stored: RegisterRecord) -> IndexEntry:
     """What is indexed of a register."""
     register, head = stored.register, stored.register.head
-    return Entry(
+    return IndexEntry(
         stored.slot,
         register.accepted,
         deletion_of(register),
@@ -43,7 +43,7 @@ def entry_of(stored: Stored) -> Entry:
     )
 
 
-class Paths:
+class SortedPaths:
     """Some of the paths, in order. Python orders texts by code point, which is the byte order of UTF-8."""
 
     def __init__(self) -> None:
@@ -56,18 +56,18 @@ class Paths:
         return takewhile(lambda path: path.startswith(prefix), paths) if prefix else paths
 
 
-class Index:
+class RegisterIndex:
     """Not thread-safe. `objects` has all paths that are not deleted; `fresh` the deletions that are not agreed on."""
 
     def __init__(self) -> None:
-        self.entries: dict[str, Entry] = {}
-        self.all = Paths()
-        self.objects = Paths()
-        self.markers = Paths()
-        self.tombstones = Paths()
-        self.fresh = Paths()
-        self.unfinalized = Paths()
-        self.quarantined = Paths()
+        self.entries: dict[str, IndexEntry] = {}
+        self.all = SortedPaths()
+        self.objects = SortedPaths()
+        self.markers = SortedPaths()
+        self.tombstones = SortedPaths()
+        self.fresh = SortedPaths()
+        self.unfinalized = SortedPaths()
+        self.quarantined = SortedPaths()
         self.unshipped = SortedList()
         """Times and paths."""
 
@@ -76,7 +76,7 @@ class Index:
         size_bytes = sum(entry.unshipped[1] for entry in self.entries.values() if entry.unshipped)
         return len(self.unshipped), size_bytes, len(self.quarantined.sorted)
 
-    def change(self, path: str, entry: Entry | None) -> None:
+    def change(self, path: str, entry: IndexEntry | None) -> None:
         """Set or remove the entry of a path."""
         before = self.entries.pop(path, None)
         if entry is not None:
@@ -91,7 +91,7 @@ class Index:
         if entry is not None and entry.unshipped:
             self.unshipped.add((entry.unshipped[0], path))
 
-    def _with(self, entry: Entry | None) -> set[Paths]:
+    def _with(self, entry: IndexEntry | None) -> set[SortedPaths]:
         if entry is None:
             return set()
         conditions = (

@@ -6,8 +6,8 @@
 
 | key | JSON |
 |---|---|
-| `registers/<path>` | `Stored` |
-| `node` | `Node` |
+| `registers/<path>` | `RegisterRecord` |
+| `node` | `NodeRecord` |
 | `floors/<slot>` | a register |
 | `events/<number>` | the number again: that of the last event |
 | `imported/<part>/<etag>/<path>` | the digest of the part |
@@ -44,7 +44,7 @@ class BadRecord(Exception):
     """A value is not what was written under its key."""
 
 
-class Stored(msgspec.Struct, frozen=True):
+class RegisterRecord(msgspec.Struct, frozen=True):
     """A register without its inline body, which follows if it `has_body`.
 
     `is_agreed`: it is a deletion that is known to be on a write quorum. `is_unshipped`: it waits for the archive.
@@ -57,7 +57,7 @@ class Stored(msgspec.Struct, frozen=True):
     is_unshipped: bool = False
 
 
-class Node(msgspec.Struct, frozen=True):
+class NodeRecord(msgspec.Struct, frozen=True):
     """`DiskState` without its floors."""
 
     numbers: dict[str, int]

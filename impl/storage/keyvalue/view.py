@@ -7,24 +7,24 @@ from itertools import islice, takewhile
 import msgspec
 
 from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
-from impl.storage.engine import CorruptRow, CorruptRows, Loaded, Scan, Waiting
+from impl.storage.engine import CorruptRow, CorruptRows, DiskScan, Loaded, Waiting
 from impl.storage.keyvalue import records
-from impl.storage.keyvalue.backend import Backend
-from impl.storage.keyvalue.index import LOST, Index, Paths
-from impl.storage.keyvalue.records import REGISTERS, BadRecord, Stored, Value
+from impl.storage.keyvalue.backend import KeyValueBackend
+from impl.storage.keyvalue.index import LOST, RegisterIndex, SortedPaths
+from impl.storage.keyvalue.records import REGISTERS, BadRecord, RegisterRecord, Value
 from impl.storage.listing import DELETIONS_MAX, SCAN_BYTES_MAX, TOMBSTONE, accepted_nothing, merged, without_older
 
 
-class Contents:
+class KeyValueContents:
     """A backend and what is known of it in memory, shared by an engine and its views.
 
     Only the engine's thread changes it, with `lock`; other threads read it with `lock`.
     """
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: KeyValueBackend) -> None:
         self.backend = backend
         self.lock = threading.Lock()
-        self.index = Index()
+        self.index = RegisterIndex()
         self.checksums: dict[str, int] = {}
         """Of each value as it was written; 0 if that is unknown."""
         self.events: list[int] = []
@@ -40,7 +40,7 @@ class Contents:
 
 
 class KeyValueView:
-    def __init__(self, contents: Contents) -> None:
+    def __init__(self, contents: KeyValueContents) -> None:
         self._contents = contents
         self._index = contents.index
         self._lock = contents.lock
@@ -63,7 +63,7 @@ class KeyValueView:
             paths = sorted(path for path, entry in self._index.entries.items() if entry.slot in (slot, LOST.slot))
             return _intact(map(self._load, paths))
 
-    def scan(self, scan: Scan) -> tuple[Rows, int]:
+    def scan(self, scan: DiskScan) -> tuple[Rows, int]:
         with self._lock:
             rows = self._rows(self._index.all, scan) if scan.with_tombstones else self._listed(scan)
             return rows, self._contents.events[-1] if self._contents.events else 0
@@ -150,7 +150,7 @@ class KeyValueView:
 
     def _load(self, path: str, *, with_body: bool = False) -> Loaded | CorruptRow:
         try:
-            stored, body = self._contents.get(REGISTERS + path, Stored)
+            stored, body = self._contents.get(REGISTERS + path, RegisterRecord)
         except BadRecord:
             entry = self._index.entries[path]
             return CorruptRow(path, True, entry.accepted, entry.unshipped and entry.unshipped[1], entry.is_quarantined)
@@ -159,7 +159,7 @@ class KeyValueView:
             register = msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, body=body))
         return Loaded(path, stored.slot, register, len(msgspec.msgpack.encode(register.head)))
 
-    def _listed(self, scan: Scan) -> Rows:
+    def _listed(self, scan: DiskScan) -> Rows:
         """Objects, delete markers if versions are listed, and the ballots of other deletions that are not agreed on."""
         index = self._index
         pages = [self._rows(index.objects, scan) if scan.with_heads else self._without_heads(scan)]
@@ -174,13 +174,13 @@ class KeyValueView:
         deletions = self._ballots(islice(fresh, DELETIONS_MAX))
         return merged([found, Rows([], len(deletions) >= DELETIONS_MAX, deletions)], scan.limit)
 
-    def _without_heads(self, scan: Scan) -> Rows:
+    def _without_heads(self, scan: DiskScan) -> Rows:
         ballots = self._ballots(islice(self._index.objects.after(scan.after, scan.prefix), scan.limit))
         if not all(ballot for _, ballot in ballots):  # nothing is accepted, or it is lost: only its record says which
             return self._rows(self._index.objects, scan)
         return Rows([(path, Register(at, at)) for path, at in ballots], len(ballots) >= scan.limit)
 
-    def _rows(self, paths: Paths, scan: Scan) -> Rows:
+    def _rows(self, paths: SortedPaths, scan: DiskScan) -> Rows:
         found: list[tuple[str, Register]] = []
         corrupt: list[CorruptRow] = []
         size_bytes = 0

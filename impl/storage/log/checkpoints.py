@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 from awscrt.checksums import crc32c
 
-from impl.storage.log.files import Corrupt, Files
+from impl.storage.log.files import Corrupt, LogFiles
 
 MAGIC: Final = b"AMBCKP01"
 SLOTS: Final = ("checkpoint-0.ckpt", "checkpoint-1.ckpt")
@@ -36,7 +36,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
         return min((self.lsn, *self.dirty.values(), *(each.first for each in self.active.values())))
 
 
-def save(files: Files, checkpoint: Checkpoint) -> None:
+def save(files: LogFiles, checkpoint: Checkpoint) -> None:
     """Write a checkpoint durably, over the one before the last."""
     name, encoded = SLOTS[checkpoint.number % 2], msgspec.msgpack.encode(checkpoint)
     files.write(name, 0, _HEADER.pack(MAGIC, len(encoded), crc32c(encoded)) + encoded)
@@ -44,7 +44,7 @@ def save(files: Files, checkpoint: Checkpoint) -> None:
     files.sync_names()
 
 
-def load(files: Files) -> Checkpoint | None:
+def load(files: LogFiles) -> Checkpoint | None:
     """The newest intact checkpoint; None if the first was never completed. Raises Corrupt."""
     present = [name for name in files.names() if name in SLOTS]
     intact = [each for name in present if (each := _read(files, name)) is not None]
@@ -53,7 +53,7 @@ def load(files: Files) -> Checkpoint | None:
     return max(intact, key=lambda each: each.number, default=None)
 
 
-def _read(files: Files, name: str) -> Checkpoint | None:
+def _read(files: LogFiles, name: str) -> Checkpoint | None:
     stored = files.read(name, 0, files.size_bytes(name)).ljust(_HEADER.size, b"\0")
     magic, size_bytes, checksum = _HEADER.unpack_from(stored)
     encoded = stored[_HEADER.size : _HEADER.size + size_bytes]

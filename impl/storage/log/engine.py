@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 import msgspec
 from sortedcontainers import SortedDict
 
-from impl.storage.log.files import Corrupt, Files
-from impl.storage.log.pager import Layout, Pager
+from impl.storage.log.files import Corrupt, LogFiles
+from impl.storage.log.pager import PageLayout, Pager
 from impl.storage.log.wal import MAGIC
 
 CHECKPOINT_SEGMENTS: Final = 2
@@ -28,7 +28,7 @@ _ROW: Final = struct.Struct("<QQHI")
 _SEQ: Final = attrgetter("seq")
 
 
-class Row(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class LogRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The value that a key got at a sequence number. `token` is the random id of that log entry."""
 
     key: str
@@ -37,7 +37,7 @@ class Row(msgspec.Struct, frozen=True, array_like=True, gc=False):
     value: bytes
 
 
-class State(NamedTuple):
+class HotState(NamedTuple):
     """All entries above `purged` and up to `applied` are in the heap, which has the bytes from `start` to `end`."""
 
     applied: int
@@ -59,10 +59,10 @@ class _Place(msgspec.Struct, frozen=True, gc=False):
     end: int
 
 
-class Engine:
+class HotEngine:
     """Opens the engine in `files`, and recovers it. Raises Corrupt, OSError; after either, it must be opened again."""
 
-    def __init__(self, files: Files, layout: Layout) -> None:
+    def __init__(self, files: LogFiles, layout: PageLayout) -> None:
         self.pager = Pager(files, layout)
         self._checkpoint_bytes = CHECKPOINT_SEGMENTS * layout.segment_bytes
         self._page_bytes = self.pager.pool.content_bytes
@@ -72,7 +72,7 @@ class Engine:
         if self.pager.wal.end == len(MAGIC):  # nothing was ever logged
             self.pager.allocate(0)
         self.pager.pool.frame(0).pins += 1  # every transaction changes it
-        self.state = State(*_STATE.unpack(self.pager.read(0, 0, _STATE.size)))
+        self.state = HotState(*_STATE.unpack(self.pager.read(0, 0, _STATE.size)))
         self._index(list(self._walk()))
         if len(self._by_seq) != self.state.applied - self.state.purged:
             raise Corrupt(f"the heap has {len(self._by_seq)} entries, which does not fit {self.state}")
@@ -82,7 +82,7 @@ class Engine:
         assert not self._heap and seq >= self.state.applied
         self._append([], self.state._replace(applied=seq, token=token, purged=seq))
 
-    def apply(self, rows: Sequence[Row]) -> None:
+    def apply(self, rows: Sequence[LogRow]) -> None:
         """Apply consecutive entries in one transaction, skipping those that were applied before (spec: Apply).
 
         Raises ValueError for a gap.
@@ -94,7 +94,7 @@ class Engine:
         if rows:
             self._append(rows, self.state._replace(applied=rows[-1].seq, token=rows[-1].token))
 
-    def keep(self, rows: Sequence[Row], purged: int) -> list[Row]:
+    def keep(self, rows: Sequence[LogRow], purged: int) -> list[LogRow]:
         """Take back the newest purged versions of keys, as looked up while `purged` was the mark (spec: Keep).
 
         Returns those taken: none of a key that has a version here, nor if a newer one may have come and gone.
@@ -104,13 +104,13 @@ class Engine:
             self._append(taken, self.state)
         return taken
 
-    def read(self, key: str, at: int) -> Row | None:
+    def read(self, key: str, at: int) -> LogRow | None:
         """The newest version up to this sequence number; None if that was purged, or there is none."""
         places = self._versions.get(key, ())
         count = bisect_right(places, at, key=_SEQ)
         return self._row(places[count - 1]) if count else None
 
-    def scan(self, prefix: str, after: str, at: int) -> Iterator[Row]:
+    def scan(self, prefix: str, after: str, at: int) -> Iterator[LogRow]:
         """What `read` finds for each key that begins with `prefix` and follows `after`, in order."""
         for key in self._versions.irange(max(prefix, after), inclusive=(prefix > after, True)):
             if not key.startswith(prefix):
@@ -118,7 +118,7 @@ class Engine:
             if (row := self.read(key, at)) is not None:
                 yield row
 
-    def entries(self, after: int, last: int) -> Iterator[Row]:
+    def entries(self, after: int, last: int) -> Iterator[LogRow]:
         """The entries above `after` and up to `last`, which must be applied and not purged."""
         return (self._row(self._by_seq[seq]) for seq in range(after + 1, last + 1))
 
@@ -154,7 +154,7 @@ class Engine:
     def is_checkpoint_due(self) -> bool:
         return self.pager.since_checkpoint_bytes >= self._checkpoint_bytes
 
-    def _append(self, rows: Sequence[Row], state: State) -> None:
+    def _append(self, rows: Sequence[LogRow], state: HotState) -> None:
         """One transaction: these rows at the end of the heap, and the new state."""
         pieces, places, end = [], [], state.end
         for row in rows:
@@ -201,8 +201,8 @@ class Engine:
             position = start + value_bytes
             yield _Place(key.decode(), seq, token, start, position)
 
-    def _row(self, place: _Place) -> Row:
-        return Row(place.key, place.seq, place.token, self._bytes(place.start, place.end))
+    def _row(self, place: _Place) -> LogRow:
+        return LogRow(place.key, place.seq, place.token, self._bytes(place.start, place.end))
 
     def _bytes(self, start: int, end: int) -> bytes:
         page, offset = divmod(start, self._page_bytes)
@@ -219,7 +219,7 @@ class Engine:
             start += size_bytes
 
 
-def erase(files: Files) -> None:
+def erase(files: LogFiles) -> None:
     """Delete an engine. If this is interrupted, what is left either opens as it was, or is found corrupt."""
     for name in files.names():
         if name.startswith(("checkpoint-", "pages-", "wal-")):

@@ -16,7 +16,7 @@ class Corrupt(Exception):
     """Stored bytes are not what was written, and no crash explains it."""
 
 
-class Files(Protocol):
+class LogFiles(Protocol):
     """Nothing is durable before it is synced: a file's bytes by `sync`, its name by `sync_names`. Raises OSError."""
 
     def names(self) -> list[str]:
@@ -42,7 +42,7 @@ class Files(Protocol):
 
 
 class RealFiles:
-    """See `Files`. With `is_data_only`, a sync is an fdatasync where the system has it."""
+    """See `LogFiles`. With `is_data_only`, a sync is an fdatasync where the system has it."""
 
     def __init__(self, directory: Path, is_data_only: bool = True) -> None:
         self._directory = directory

@@ -14,12 +14,12 @@ import msgspec
 
 from impl.storage.log import checkpoints
 from impl.storage.log.checkpoints import Active, Checkpoint
-from impl.storage.log.files import Corrupt, Files
-from impl.storage.log.pool import Frame, Pool
+from impl.storage.log.files import Corrupt, LogFiles
+from impl.storage.log.pool import Pool, PoolFrame
 from impl.storage.log.wal import Wal
 
 
-class Layout(msgspec.Struct, frozen=True):
+class PageLayout(msgspec.Struct, frozen=True):
     """Sizes of the engine's files and memory. With `syncs_commits`, a commit waits for the disk."""
 
     page_bytes: int = 16 * 1024
@@ -75,7 +75,7 @@ class Pager:
     Open transactions must not change the same bytes. Pages keep the size that they were created with.
     """
 
-    def __init__(self, files: Files, layout: Layout) -> None:
+    def __init__(self, files: LogFiles, layout: PageLayout) -> None:
         self.wal = Wal(files, layout.segment_bytes, compresses=layout.compresses)
         found = checkpoints.load(files)
         self._last = found or Checkpoint(0, 0, {}, {}, layout.page_bytes, layout.file_pages)
@@ -155,13 +155,13 @@ class Pager:
         self.checkpoint()  # first, or a recovery might return to a state that needs them
         self.pool.remove_files(below)
 
-    def _changeable(self, page: int) -> Frame:
+    def _changeable(self, page: int) -> PoolFrame:
         frame = self.pool.frame(page)
         if page not in self.pool.dirty:
             self.pool.dirty[page] = self.wal.append(_encode(Image(page, _trimmed(frame.content))))
         return frame
 
-    def _change(self, frame: Frame, record: Image | Update | Compensation, lsn: int) -> None:
+    def _change(self, frame: PoolFrame, record: Image | Update | Compensation, lsn: int) -> None:
         if isinstance(record, Image):
             frame.content[:] = record.content.ljust(len(frame.content), b"\0")
         else:

@@ -11,7 +11,7 @@ from typing import Final
 
 from awscrt.checksums import crc32c
 
-from impl.storage.log.files import Corrupt, Files
+from impl.storage.log.files import Corrupt, LogFiles
 from impl.storage.log.wal import Wal
 
 _HEADER: Final = struct.Struct("<IQ")
@@ -20,7 +20,7 @@ FRAMES_MIN: Final = 2
 
 
 @dataclass(slots=True)
-class Frame:
+class PoolFrame:
     """A page in memory. `lsn` is that of the last record that changed it."""
 
     content: bytearray
@@ -35,7 +35,7 @@ class Pool:
     `dirty` is the dirty page table: for each page that differs from the disk, the LSN from which to redo it.
     """
 
-    def __init__(self, files: Files, wal: Wal, page_bytes: int, file_pages: int, budget_bytes: int) -> None:
+    def __init__(self, files: LogFiles, wal: Wal, page_bytes: int, file_pages: int, budget_bytes: int) -> None:
         self.content_bytes = page_bytes - _HEADER.size
         self.dirty: dict[int, int] = {}
         self.hits = self.misses = self.evictions = 0
@@ -44,14 +44,14 @@ class Pool:
         self._page_bytes = page_bytes
         self._file_pages = file_pages
         self._frames_max = max(FRAMES_MIN, budget_bytes // page_bytes)
-        self._frames: OrderedDict[int, Frame] = OrderedDict()
+        self._frames: OrderedDict[int, PoolFrame] = OrderedDict()
         self._unsynced = set(self._names())  # a killed process may not have synced them
 
     @property
     def size_bytes(self) -> int:
         return len(self._frames) * self._page_bytes
 
-    def frame(self, page: int) -> Frame:
+    def frame(self, page: int) -> PoolFrame:
         """The page, read from the disk if need be. Unless it is pinned, the next call may evict it."""
         frame = self._frames.get(page)
         if frame is None:
@@ -61,9 +61,9 @@ class Pool:
         frame.is_referenced = True
         return frame
 
-    def blank(self, page: int) -> Frame:
+    def blank(self, page: int) -> PoolFrame:
         """A frame for a page whose bytes on the disk do not matter."""
-        return self._frames.get(page) or self._admit(page, Frame(bytearray(self.content_bytes)))
+        return self._frames.get(page) or self._admit(page, PoolFrame(bytearray(self.content_bytes)))
 
     def flush(self, page: int) -> None:
         """Write a dirty page; it is durable after the next `sync`."""
@@ -104,7 +104,7 @@ class Pool:
         file, index = divmod(page - 1, self._file_pages) if page else (-1, 0)
         return f"pages-{file + 1:012}.dat", index * self._page_bytes
 
-    def _load(self, page: int) -> Frame:
+    def _load(self, page: int) -> PoolFrame:
         name, offset = self._place(page)
         stored = self._files.read(name, offset, self._page_bytes).ljust(self._page_bytes, b"\0")
         (checksum, lsn), content = _HEADER.unpack_from(stored), stored[_HEADER.size :]
@@ -112,9 +112,9 @@ class Pool:
             raise Corrupt(f"page {page} in {name} does not match its checksum")
         if lsn >= self._wal.end:
             raise Corrupt(f"page {page} in {name} was changed at {lsn}, but the WAL ends at {self._wal.end}")
-        return Frame(bytearray(content), lsn)
+        return PoolFrame(bytearray(content), lsn)
 
-    def _admit(self, page: int, frame: Frame) -> Frame:
+    def _admit(self, page: int, frame: PoolFrame) -> PoolFrame:
         while len(self._frames) >= self._frames_max:
             self._evict()
         self._frames[page] = frame

@@ -13,7 +13,7 @@ from typing import Final
 import zstandard
 from awscrt.checksums import crc32c
 
-from impl.storage.log.files import Corrupt, Files
+from impl.storage.log.files import Corrupt, LogFiles
 
 MAGIC: Final = b"AMBWAL01"
 COMPRESSED_BYTES_MIN: Final = 512
@@ -32,7 +32,7 @@ class Wal:
     """
 
     def __init__(
-        self, files: Files, segment_bytes: int, *, compresses: bool = True, is_each_synced: bool = False
+        self, files: LogFiles, segment_bytes: int, *, compresses: bool = True, is_each_synced: bool = False
     ) -> None:
         self._files = files
         self._segment_bytes = segment_bytes

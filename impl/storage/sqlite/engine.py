@@ -13,10 +13,10 @@ from impl.storage.engine import (
     Batch,
     CorruptRow,
     CorruptRows,
+    DiskScan,
     DiskState,
     FilesRemoved,
     Loaded,
-    Scan,
     Waiting,
 )
 from impl.storage.layout import replacement
@@ -28,7 +28,7 @@ from impl.storage.sqlite.rows import (
     FRESH,
     UNKNOWN_SLOT,
     WITHOUT_BODY,
-    Row,
+    SqlRow,
     decode_quarantine,
     each,
     unbodied,
@@ -107,7 +107,7 @@ class SqliteView:
         return list(each(self.connection.execute(query, (slot,)), unbodied))
 
     @_translated()
-    def scan(self, scan: Scan) -> tuple[Rows, int]:
+    def scan(self, scan: DiskScan) -> tuple[Rows, int]:
         with transaction(self.connection):  # one snapshot for both
             rows = scans.scan(self.connection, scan)
             ((last,),) = self.connection.execute("SELECT max(number) FROM events")
@@ -309,7 +309,7 @@ class Sqlite(SqliteView):
         return apsw.SQLITE_OK
 
 
-def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | CorruptRow]:
+def _loaded(rows: Iterable[SqlRow], load: Callable[[SqlRow], tuple[str, Register]]) -> list[Loaded | CorruptRow]:
     found: list[Loaded | CorruptRow] = []
     for row in rows:
         try:

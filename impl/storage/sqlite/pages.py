@@ -34,7 +34,7 @@ _UNREADABLE: Final = b"\xff" * PAGE_BYTES
 """What replaces an unreadable page. Its checksum is wrong, whereas that of a page of zeros would be right."""
 
 
-class Checked(NamedTuple):
+class PageCheck(NamedTuple):
     """How many pages were `read`, and whether all checksums are right. `has_gaps`: some are zeros, or cut off."""
 
     read: int
@@ -66,7 +66,7 @@ def need_checksums() -> None:
         )
 
 
-def check_file(file: Path, vfs: str | None, first: int, count: int) -> Checked:
+def check_file(file: Path, vfs: str | None, first: int, count: int) -> PageCheck:
     """Read `count` pages of a database from its file, starting with page `first` (0, 1…).
 
     It can run beside a writer. SQLite opens the file, because closing it in any other way would release
@@ -87,7 +87,7 @@ def check_file(file: Path, vfs: str | None, first: int, count: int) -> Checked:
         read, is_right = count, False
     finally:
         opened.xClose()
-    return Checked(read, is_right, has_gaps)
+    return PageCheck(read, is_right, has_gaps)
 
 
 def check_structure(connection: apsw.Connection) -> bool:

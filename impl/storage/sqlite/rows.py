@@ -17,7 +17,7 @@ from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
 from impl.summary import summary_of
 
-Row = tuple[Any, ...]
+SqlRow = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
 _PLACES: Final = [f"?{number}" for number in range(1, 21)]
 _KEPT_MARK: Final = (
@@ -36,7 +36,7 @@ PLAIN: Final = (
 )
 """Texts are read as bytes, as corrupt ones may not be valid text."""
 WITHOUT_BODY: Final = f"CAST(path AS BLOB), path_checksum, checksum, body_checksum, head, deletion, {PLAIN}"
-Found = TypeVar("Found")
+T = TypeVar("T")
 
 UNKNOWN_SLOT: Final = -1
 """The slot of a register that was lost in a migration, which does not know how many slots there are."""
@@ -69,7 +69,7 @@ decode_quarantine = msgspec.msgpack.Decoder(Quarantine).decode
 _hash: Final = xxhash.xxh3_64_digest
 
 
-def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) -> Row:
+def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) -> SqlRow:
     """A register as a row, with the body in its own column. It waits to be shipped if its path goes to the archive."""
     head, promised, accepted = register.head, register.promised, register.accepted
     body = encoded = since_ms = size_bytes = None
@@ -153,7 +153,7 @@ def whole(row: Sequence[Any]) -> tuple[str, Register]:
     return path, msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, body=body))
 
 
-def lost_row(path: bytes, slot: int) -> Row:
+def lost_row(path: bytes, slot: int) -> SqlRow:
     """A placeholder for a register of which only the path is known; it fails verification whenever it is loaded."""
     return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", *[None] * 6
 
@@ -175,7 +175,7 @@ def _corrupt(row: Sequence[Any]) -> CorruptRow:
     )
 
 
-def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], Found]) -> Iterator[Found]:
+def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], T]) -> Iterator[T]:
     """Apply `read` to each row.
 
     Raises CorruptRows with all corrupt ones after the last row: callers must go on to it.

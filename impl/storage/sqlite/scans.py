@@ -17,7 +17,7 @@ import msgspec
 import xxhash
 
 from impl.model import Ballot, Head, Packed, Register, Rows
-from impl.storage.engine import CorruptRow, CorruptRows, Scan
+from impl.storage.engine import CorruptRow, CorruptRows, DiskScan
 from impl.storage.listing import (
     DELETIONS_MAX,
     MARKER,
@@ -58,7 +58,7 @@ Entries = tuple[Packed, int]
 """A page, and the number of its paths."""
 
 
-def scan(connection: apsw.Connection, request: Scan) -> Rows:
+def scan(connection: apsw.Connection, request: DiskScan) -> Rows:
     """A page for `Queries.scan`. With older versions, a path that ends in a delete marker counts as an object.
 
     Raises CorruptRows, as a page without a register states that there is none; unless the request `may_skip`.
@@ -78,7 +78,7 @@ def scan(connection: apsw.Connection, request: Scan) -> Rows:
     return merged([found, deletions], request.limit)
 
 
-def _packed(connection: apsw.Connection, request: Scan) -> Rows | None:
+def _packed(connection: apsw.Connection, request: DiskScan) -> Rows | None:
     found = _in_bulk(connection, request, _bulk_summaries if request.with_heads else _bulk_ballots)
     if found is None:
         return None
@@ -86,7 +86,7 @@ def _packed(connection: apsw.Connection, request: Scan) -> Rows | None:
     return Rows([], count >= request.limit, packed=page if count else None)
 
 
-def _objects(connection: apsw.Connection, request: Scan) -> Rows:
+def _objects(connection: apsw.Connection, request: DiskScan) -> Rows:
     found = _in_bulk(connection, request, _bulk_heads)
     if found is None:
         return _rows(connection, request, "INDEXED BY objects", "deletion = 0")
@@ -96,7 +96,7 @@ def _objects(connection: apsw.Connection, request: Scan) -> Rows:
 
 
 def _in_bulk(
-    connection: apsw.Connection, request: Scan, read: Callable[[apsw.Connection, str, Arguments], T | None]
+    connection: apsw.Connection, request: DiskScan, read: Callable[[apsw.Connection, str, Arguments], T | None]
 ) -> T | None:
     """Call `read` with the query of the objects in the range, from FROM on. None if they must be read row by row."""
     if request.limit * HEAD_BYTES_MAX > request.bytes_max:
@@ -106,7 +106,7 @@ def _in_bulk(
     return read(connection, rows, (*arguments, request.limit))
 
 
-def _rows(connection: apsw.Connection, request: Scan, index: str = "", only: str = "TRUE") -> Rows:
+def _rows(connection: apsw.Connection, request: DiskScan, index: str = "", only: str = "TRUE") -> Rows:
     where, arguments = _range(request.prefix, request.after)
     rows = connection.execute(
         f"SELECT {WITHOUT_BODY} FROM registers {index} WHERE {only} AND {where} ORDER BY path LIMIT ?",
@@ -132,7 +132,7 @@ def _rows(connection: apsw.Connection, request: Scan, index: str = "", only: str
     return Rows(found, is_full)
 
 
-def _deletions(connection: apsw.Connection, request: Scan, page: Rows, kind: str) -> Rows:
+def _deletions(connection: apsw.Connection, request: DiskScan, page: Rows, kind: str) -> Rows:
     """Deletions in the range, as far as `page` goes, that may not be on a write quorum; from an index alone."""
     where, arguments = _range(request.prefix, request.after)
     if page.has_more:

@@ -17,7 +17,7 @@ from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
-from impl.storage.memory import Budget, Dictionary
+from impl.storage.memory import Dictionary, MemoryQuota
 from impl.storage.store import Store
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
 from impl.storage.tests.versions import Versions
@@ -44,7 +44,7 @@ def _store(cache_bytes: int, *opened: Engine) -> Store:
 
 def _open(name: str, directory: Path) -> Engine:
     directory.mkdir(exist_ok=True)
-    return engines.open_engine(name, directory, engines.Opening(RealDisk(), Budget(1 << 30)))
+    return engines.open_engine(name, directory, engines.EngineOptions(RealDisk(), MemoryQuota(1 << 30)))
 
 
 def one_disk(name: str, directory: Path, cache_bytes: int) -> Store:
@@ -65,7 +65,7 @@ def log_tier(directory: Path, cache_bytes: int) -> Store:
 
 @lru_cache(maxsize=8)
 def _dictionary(directory: Path) -> Dictionary:
-    return Dictionary(directory, Budget(1 << 30))
+    return Dictionary(directory, MemoryQuota(1 << 30))
 
 
 def two_disks(directory: Path, cache_bytes: int) -> Store:

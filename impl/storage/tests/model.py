@@ -21,7 +21,7 @@ from impl.model import (
     vacant,
 )
 from impl.storage.disk_labels import DiskEntry
-from impl.storage.engine import Batch, DiskState, Engine, Loaded, Put, Scan, View
+from impl.storage.engine import Batch, DiskScan, DiskState, Engine, Loaded, Put, View
 from impl.storage.listing import (
     MARKER,
     SCAN_BYTES_MAX,
@@ -94,10 +94,10 @@ def batches(draw: st.DrawFn) -> Batch:
     )
 
 
-def _scans() -> list[Scan]:
+def _scans() -> list[DiskScan]:
     ranges = (("", None, 99), ("", "a", 2), ("a", "a", 99), ("a/", "", 1), ("a", None, 3), ("é", "\U0001f600", 9))
     ways = ((False, True, True), (True, True, True), (False, False, True), (True, False, True), (False, False, False))
-    scans = [Scan(*span, *way, SCAN_BYTES_MAX, False) for span, way in product(ranges, ways)]
+    scans = [DiskScan(*span, *way, SCAN_BYTES_MAX, False) for span, way in product(ranges, ways)]
     return scans + [_replace(scan, may_pack=True) for scan in scans if not (scan.with_older or scan.with_tombstones)]
 
 
@@ -141,7 +141,7 @@ def _without_zeros(state: DiskState) -> DiskState:
     return _replace(state, numbers={key: value for key, value in state.numbers.items() if value})
 
 
-def _certain(rows: Rows, scan: Scan) -> object:
+def _certain(rows: Rows, scan: DiskScan) -> object:
     """Only what a scan must have of its registers."""
     if scan.with_tombstones:
         return rows
@@ -235,7 +235,7 @@ def _deletions(puts: Mapping[str, Put]) -> dict[str, tuple[Ballot, int]]:
     return {path: (put.register.accepted, kind) for path, put in puts.items() if (kind := deletion_of(put.register))}
 
 
-def _scan(rows: Mapping[str, Register], fresh: list[tuple[str, Ballot]], scan: Scan) -> Rows:
+def _scan(rows: Mapping[str, Register], fresh: list[tuple[str, Ballot]], scan: DiskScan) -> Rows:
     shown = {0, TOMBSTONE, MARKER} if scan.with_tombstones else {0, MARKER} if scan.with_older else {0}
     within = [path for path in rows if path.startswith(scan.prefix) and (scan.after is None or path > scan.after)]
     paths = [path for path in within if deletion_of(rows[path]) in shown]

@@ -17,7 +17,7 @@ from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.engine import Engine, Scan
+from impl.storage.engine import DiskScan, Engine
 from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.reserve import Reserve
 from impl.storage.sqlite import scans
@@ -98,8 +98,8 @@ def view_of(connection: apsw.Connection) -> SqliteView:
 def scan_of(
     connection: apsw.Connection, prefix: str, after: str | None, limit: int, with_older: bool = False, **more: int
 ) -> Rows:
-    """A scan of a bare database; `more` has further fields of `Scan`."""
-    request = Scan(prefix, after, limit, with_older, True, True, SCAN_BYTES_MAX, False)
+    """A scan of a bare database; `more` has further fields of `DiskScan`."""
+    request = DiskScan(prefix, after, limit, with_older, True, True, SCAN_BYTES_MAX, False)
     return scans.scan(connection, msgspec.structs.replace(request, **more))
 
 

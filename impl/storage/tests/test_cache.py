@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import UNPROMISED, PartRef, Version, head_of
-from impl.storage.cache import Cache
+from impl.storage.cache import RegisterCache
 
 
 @given(st.integers(1, 50), st.integers(0, 5000), st.integers(0, 50), st.integers(0, 5000))
@@ -13,6 +13,6 @@ def test_an_entry_counts_for_at_least_its_encoding(versions: int, body_bytes: in
     refs, attributes = (PartRef("0" * 64, 1),) * parts, (("note", "x" * note_bytes),)
     version = Version(1, False, "0" * 32, 1, "text/plain", 0, bytes(body_bytes), refs, attributes)
     register = msgspec.structs.replace(UNPROMISED, head=head_of(versions, (version,) * versions, (), 0))
-    cache = Cache(0)
+    cache = RegisterCache(0)
     cache.put("path", register)
     assert cache.size[1] >= len(msgspec.msgpack.encode(register))

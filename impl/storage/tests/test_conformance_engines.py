@@ -20,8 +20,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from impl.errors import AmberioError, Damaged
 from impl.protocol.tests.refuting import walk
 from impl.storage.engine import Batch
-from impl.storage.engines import ENGINES, Opening, open_engine
-from impl.storage.memory import Budget
+from impl.storage.engines import ENGINES, EngineOptions, open_engine
+from impl.storage.memory import MemoryQuota
 from impl.storage.tests.engines import QUICK
 from impl.storage.tests.model import Model, answers, batches
 from impl.storage.tests.power import PoweredFiles, Trouble
@@ -100,7 +100,7 @@ class EngineMachine(RuleBasedStateMachine):
         assert answers(self.engine, self.view) == self.model.answers()
 
     def open(self) -> None:
-        self.engine = open_engine(self.name, self.directory, Opening(self.disk, Budget(1 << 30)))
+        self.engine = open_engine(self.name, self.directory, EngineOptions(self.disk, MemoryQuota(1 << 30)))
         self.view = self.engine.open_view()
         if not ENGINES[self.name].is_durable:
             self.model = Model()  # all of it: an engine that forgets must not seem to remember

@@ -9,13 +9,13 @@ import apsw
 import pytest
 
 from impl.errors import ConfigError
-from impl.storage.layout import Lock
+from impl.storage.layout import DirectoryLock
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.rig import only_disk, store_on
 
 
 def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
-    lock = Lock(tmp_path)
+    lock = DirectoryLock(tmp_path)
     attempt = "import sys, pathlib\nfrom impl.storage.layout import Lock\nLock(pathlib.Path(sys.argv[1]))"
     refused = subprocess.run(
         [sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, text=True, check=False
@@ -31,13 +31,13 @@ def test_a_lock_ends_with_its_process_however_that_ends(tmp_path: Path) -> None:
     attempt += "os.abort()"
     ended = subprocess.run([sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, check=False)
     assert ended.returncode < 0
-    Lock(tmp_path).release()
+    DirectoryLock(tmp_path).release()
 
 
 def test_a_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(ConfigError, match=r"file.*check disks"):
-        Lock(tmp_path / "file" / "data")
+        DirectoryLock(tmp_path / "file" / "data")
 
 
 def test_a_database_of_another_format_is_refused_and_left_alone(tmp_path: Path) -> None:

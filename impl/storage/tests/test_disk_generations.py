@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from impl.storage.records import INCARNATIONS, next_incarnation
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.rig import store_on
+from impl.storage.watermarks import WATERMARKS_PER_DISK
 
 
 def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_restarts(tmp_path: Path) -> None:
@@ -38,3 +39,10 @@ def test_no_start_of_a_later_life_has_the_number_of_an_earlier_one(disk_generati
             numbers.append(counted)
     assert numbers == sorted(set(numbers))
     assert next_incarnation(0, 0) == next_incarnation(0, 1) == 1
+
+
+def test_an_empty_disk_begins_a_later_life_with_a_mark_above_those_of_earlier_ones(tmp_path: Path) -> None:
+    store = store_on(Sqlite(tmp_path / "registers.db"), 0)
+    store.records.initialise(3, ())
+    assert store.watermarks.own == {1: 2 * WATERMARKS_PER_DISK}
+    store.abandon()

@@ -15,9 +15,9 @@ from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, CorruptRows, Engine, Put
-from impl.storage.engines import ENGINES, Opening, move_aside, open_engine
+from impl.storage.engines import ENGINES, EngineOptions, move_aside, open_engine
 from impl.storage.files import PENDING_MAX, key_of, name_of
-from impl.storage.memory import Budget
+from impl.storage.memory import MemoryQuota
 from impl.storage.tests.rig import WAIT_S, BadSectors, accepting, head, opened
 
 CAT = "photos/cat.jpg"
@@ -26,7 +26,7 @@ keys = st.lists(pieces | st.text(st.characters(codec="utf-8"), max_size=2), max_
 
 
 def files(directory: Path, disk: Disk | None = None, name: str = "files") -> Engine:
-    return open_engine(name, directory, Opening(disk or RealDisk(), Budget(1 << 20)))
+    return open_engine(name, directory, EngineOptions(disk or RealDisk(), MemoryQuota(1 << 20)))
 
 
 def register(round: int) -> Register:

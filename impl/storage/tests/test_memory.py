@@ -8,9 +8,9 @@ import pytest
 from impl.environment import RealDisk
 from impl.errors import DiskFull
 from impl.model import UNPROMISED
-from impl.storage.engines import Opening, open_engine
-from impl.storage.layout import Layout
-from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.engines import EngineOptions, open_engine
+from impl.storage.layout import DiskLayout
+from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.parts import PartStore, sha256
 from impl.storage.reserve import Reserve
 from impl.storage.store import Store
@@ -33,12 +33,12 @@ def test_a_restarted_node_has_lost_its_disk_and_still_counts_its_starts(tmp_path
 
 
 def test_a_budget_that_is_used_up_refuses_writes_and_takes_deletes(tmp_path: Path) -> None:
-    budget = Budget(1 << 20)
+    budget = MemoryQuota(1 << 20)
     reserve = Reserve(tmp_path, lambda _: budget)
     reserve.keep()
 
     async def story() -> None:
-        engine = open_engine("memory", tmp_path, Opening(RealDisk(), budget))
+        engine = open_engine("memory", tmp_path, EngineOptions(RealDisk(), budget))
         async with opened(tmp_path, engine=engine, reserve=reserve) as store:
             for body in (bytes(60_000), b""):
                 with pytest.raises(DiskFull):
@@ -52,10 +52,10 @@ def test_a_budget_that_is_used_up_refuses_writes_and_takes_deletes(tmp_path: Pat
 
 
 def test_parts_take_their_share_of_the_budget_until_they_are_discarded(tmp_path: Path) -> None:
-    budget, first, second = Budget(150_000), b"1" * 100_000, b"2" * 100_000
+    budget, first, second = MemoryQuota(150_000), b"1" * 100_000, b"2" * 100_000
 
     async def story() -> None:
-        parts = PartStore(Layout(tmp_path), MemoryDisk(budget))
+        parts = PartStore(DiskLayout(tmp_path), MemoryDisk(budget))
         await parts.put(1, sha256([first]), [first])
         with pytest.raises(DiskFull):
             await parts.put(1, sha256([second]), [second])

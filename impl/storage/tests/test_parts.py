@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from impl.environment import RealDisk
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.parts import BLOCK_BYTES, PartStore, covering
 from impl.storage.tests.rig import BadSectors
 
@@ -23,11 +23,11 @@ SLOT = 3
 
 
 def parts_of(directory: Path) -> PartStore:
-    return PartStore(Layout(directory), RealDisk())
+    return PartStore(DiskLayout(directory), RealDisk())
 
 
 def file_of(directory: Path) -> Path:
-    return Layout(directory).parts(SLOT) / DIGEST
+    return DiskLayout(directory).parts(SLOT) / DIGEST
 
 
 @settings(max_examples=40, deadline=None)
@@ -92,7 +92,7 @@ def test_storing_a_part_over_a_rotten_one_heals_it(tmp_path: Path) -> None:
 def test_storing_a_part_over_one_that_cannot_be_read_heals_it(tmp_path: Path) -> None:
     async def story() -> None:
         disk = BadSectors()
-        parts = PartStore(Layout(tmp_path), disk)
+        parts = PartStore(DiskLayout(tmp_path), disk)
         await parts.put(SLOT, DIGEST, [PART])
         disk.unreadable.add(file_of(tmp_path))
         with pytest.raises(InternalError, match="the disk failed"):
@@ -129,7 +129,7 @@ class BrokenDisk(RealDisk):
 @pytest.mark.parametrize(("number", "error"), [(28, DiskFull), (122, DiskFull), (5, InternalError)])
 def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, number: int, error: type[Exception]) -> None:
     async def story() -> None:
-        parts = PartStore(Layout(tmp_path), BrokenDisk(number))
+        parts = PartStore(DiskLayout(tmp_path), BrokenDisk(number))
         with pytest.raises(error):
             await parts.put(SLOT, DIGEST, [PART])
 
@@ -139,7 +139,7 @@ def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, numbe
 def test_a_part_that_is_here_needs_no_room(tmp_path: Path) -> None:
     async def story() -> None:
         await parts_of(tmp_path).put(SLOT, DIGEST, [PART])
-        parts = PartStore(Layout(tmp_path), RealDisk(), has_free_space=lambda _: False)
+        parts = PartStore(DiskLayout(tmp_path), RealDisk(), has_free_space=lambda _: False)
         assert await parts.put(SLOT, DIGEST, [PART]), "a retry on a disk that has filled up since"
         with pytest.raises(DiskFull):
             await parts.put(SLOT + 1, DIGEST, [PART])
@@ -186,7 +186,7 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
         parts = parts_of(directory)
         await parts.put(SLOT, digest, [LONG])
         await parts.get(SLOT, digest)
-        (Layout(directory).parts(SLOT) / digest).write_bytes(LONG[:damaged] + rest)
+        (DiskLayout(directory).parts(SLOT) / digest).write_bytes(LONG[:damaged] + rest)
         assert await parts.get_span(SLOT, digest, span) == (None if is_hit else LONG[span.start : span.stop])
         await parts.close()
 

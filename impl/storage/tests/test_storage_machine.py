@@ -29,7 +29,7 @@ from impl.errors import (
 )
 from impl.model import Register
 from impl.protocol.tests.refuting import walk
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, PoweredTracer, Step
@@ -155,7 +155,7 @@ class StorageMachine(RuleBasedStateMachine):
     @rule(data=st.data(), is_read=st.booleans())
     def rot(self, data: st.DataObject, is_read: bool) -> None:
         key = data.draw(st.sampled_from([key for key in self.kept_parts.whole if PARTS[key]]))
-        self.disk.rot(Layout(self.directory).parts(key[0]) / key[1])
+        self.disk.rot(DiskLayout(self.directory).parts(key[0]) / key[1])
         self.kept_parts.is_whole[key] = False
         if is_read:
             self.get_a_part(key)
@@ -252,7 +252,7 @@ class StorageMachine(RuleBasedStateMachine):
         if is_known:
             self.kept.start()
         self.store.start(asyncio.get_running_loop(), self.tracer)
-        self.parts = PartStore(Layout(self.directory), self.disk)
+        self.parts = PartStore(DiskLayout(self.directory), self.disk)
         self.kept_parts.start()
         self.is_open = True
 

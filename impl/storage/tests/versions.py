@@ -4,11 +4,11 @@ import threading
 from pathlib import Path
 
 from impl.storage.keyvalue.backend import Changes
-from impl.storage.log.engine import Engine, Row
+from impl.storage.log.engine import HotEngine, LogRow
 from impl.storage.log.files import RealFiles
-from impl.storage.log.pager import Layout
+from impl.storage.log.pager import PageLayout
 
-LAYOUT = Layout(page_bytes=4096, file_pages=4, pool_bytes=32_768, segment_bytes=65_536, syncs_commits=True)
+LAYOUT = PageLayout(page_bytes=4096, file_pages=4, pool_bytes=32_768, segment_bytes=65_536, syncs_commits=True)
 REMOVED = 1
 """The token of a version that removes its key."""
 
@@ -19,7 +19,7 @@ class Versions:
     def __init__(self, place: Path) -> None:
         self.place = place
         self._files = RealFiles(place)
-        self._engine = Engine(self._files, LAYOUT)
+        self._engine = HotEngine(self._files, LAYOUT)
         self._shown = self._engine.state.applied
         self._lock = threading.Lock()
 
@@ -34,7 +34,7 @@ class Versions:
     def log(self, changes: Changes) -> None:
         numbered = enumerate(changes.items(), self._engine.state.applied + 1)
         with self._lock:
-            self._engine.apply([Row(key, seq, int(value is None), value or b"") for seq, (key, value) in numbered])
+            self._engine.apply([LogRow(key, seq, int(value is None), value or b"") for seq, (key, value) in numbered])
 
     def apply(self, changes: Changes) -> None:
         self._shown += len(changes)

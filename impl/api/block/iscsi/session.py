@@ -14,7 +14,7 @@ from impl.api.block.scsi.commands import execute
 from impl.api.block.scsi.task import GOOD, TRANSFER_BLOCKS_MAX, Failed, Nexus, Sense, Task
 from impl.api.block.serving import Violation
 from impl.api.block.transfers import Misnumbered, Transfers
-from impl.services.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.log.journal import SECTOR_BYTES
 
 READS, WRITES = 0x40, 0x20
 OVERFLOW, UNDERFLOW = 0x04, 0x02

@@ -13,7 +13,7 @@ from impl.api.block.serving import HANDSHAKE_S, Connection
 from impl.config.apis import VolumeSettings
 from impl.config.schema import Address
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
-from impl.services.volumes.disk import Disk
+from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.gateway import Gateway
 
 PREFIX: Final = "iqn.2026-12.io.amberio:"
@@ -53,7 +53,7 @@ class IscsiServer:
                 await login.run(admit)
             await Session(link, nexus, targets).run()
 
-    async def _open(self, login: Login, opened: AsyncExitStack) -> Disk:
+    async def _open(self, login: Login, opened: AsyncExitStack) -> VolumeDevice:
         target = login.declared["TargetName"]
         if not target.startswith(PREFIX):
             raise Refused(Status.NOT_FOUND, f"the target is {target[:80]!r}; use {PREFIX}VOLUME")
@@ -68,7 +68,7 @@ class IscsiServer:
             raise Refused(_STATUSES.get(type(error), Status.UNAVAILABLE), str(error)) from None
 
     @contextmanager
-    def _joined(self, port: str, disk: Disk, connection: Connection) -> Iterator[Nexus]:
+    def _joined(self, port: str, disk: VolumeDevice, connection: Connection) -> Iterator[Nexus]:
         """A nexus that lasts as long as the context. It replaces an older one of the port (session reinstatement)."""
         unit = self._units.setdefault(disk.uid, Unit())
         if port in unit.nexuses:

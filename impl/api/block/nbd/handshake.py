@@ -12,9 +12,9 @@ from impl.api.block.nbd.transmission import PAYLOAD_BYTES_MAX, Replies, Transmis
 from impl.api.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, Violation
 from impl.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
-from impl.services.volumes.disk import Disk, Export
+from impl.services.volumes.disk import Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway
-from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.log.journal import BLOCK_BYTES, SECTOR_BYTES
 
 OPTION_MAGIC: Final = b"IHAVEOPT"
 REPLY_MAGIC: Final = 0x3E889045565A9
@@ -206,7 +206,7 @@ class _Handshake:
         self._connection.send(struct.pack("!QH", export.size_bytes, flags_of(export, self._replies)), padding)
 
     async def _open(self, name: str, export: Export) -> None:
-        disk: Disk = await self._opened.enter_async_context(self._gateway.open(export))
+        disk: VolumeDevice = await self._opened.enter_async_context(self._gateway.open(export))
         self._result = Transmission(self._connection, self._gateway, disk, self._replies, self._contexts.get(name, []))
 
     def _reply(self, kind: Reply, payload: bytes = b"") -> None:

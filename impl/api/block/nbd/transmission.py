@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from impl.api.block.serving import Connection, Violation
 from impl.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
-from impl.services.volumes.disk import STATUS_BYTES_MAX, Disk, Export
+from impl.services.volumes.disk import STATUS_BYTES_MAX, Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway
 from impl.services.volumes.log.runs import alternating
 from impl.services.volumes.operations import Operations
@@ -86,7 +86,7 @@ class Transmission:
         self,
         connection: Connection,
         gateway: Gateway,
-        disk: Disk,
+        disk: VolumeDevice,
         replies: Replies,
         contexts: Sequence[Snapshot | None],
     ) -> None:

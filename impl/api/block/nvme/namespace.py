@@ -8,9 +8,9 @@ from typing import Final
 from impl.api.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
 from impl.api.block.nvme.wire import Command, Failed, Status
 from impl.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
-from impl.services.volumes.disk import Disk, Export
+from impl.services.volumes.disk import Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway
-from impl.services.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.log.journal import SECTOR_BYTES
 
 FLUSH, WRITE, READ, COMPARE, WRITE_ZEROES, DATASET_MANAGEMENT = 0, 1, 2, 5, 8, 9
 DEALLOCATE: Final = 4
@@ -34,7 +34,7 @@ class Namespace:
         self._name = name
         self._opening = asyncio.Lock()
         self._opened = AsyncExitStack()
-        self._disk: Disk | None = None
+        self._disk: VolumeDevice | None = None
 
     async def access(self) -> int:
         """The ANA state of this path. Brings `export` up to date."""
@@ -70,7 +70,7 @@ class Namespace:
             raise VolumeDenied(f"{self._name} was replaced or rolled back under its host; connect again")
         self.export = export
 
-    async def _open(self) -> Disk:
+    async def _open(self) -> VolumeDevice:
         async with self._opening:
             if self._disk is None:
                 await self._refresh()
@@ -78,7 +78,7 @@ class Namespace:
             return self._disk
 
 
-async def _execute(disk: Disk, command: Command) -> bytes | None:
+async def _execute(disk: VolumeDevice, command: Command) -> bytes | None:
     opcode, start = command.opcode, command.number(40, 8) * SECTOR_BYTES
     end = start + (command.number(48, 2) + 1) * SECTOR_BYTES
     if opcode in (WRITE, WRITE_ZEROES, DATASET_MANAGEMENT) and disk.is_read_only:
@@ -103,7 +103,7 @@ async def _execute(disk: Disk, command: Command) -> bytes | None:
     return None
 
 
-async def _deallocate(disk: Disk, command: Command) -> None:
+async def _deallocate(disk: VolumeDevice, command: Command) -> None:
     size_bytes = 16 * (command.number(40, 1) + 1)
     if len(command.received) < size_bytes:
         raise Failed(Status.INVALID_DATA_LENGTH)

@@ -7,7 +7,7 @@ from typing import Final
 from impl.api.block.nvme.wire import IN_CAPSULE_BYTES, QUEUE_ENTRIES, TRANSFER_BYTES_MAX
 from impl.config.schema import Address
 from impl.services.volumes.disk import Export
-from impl.services.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.log.journal import SECTOR_BYTES
 
 VERSION: Final = 0x00010300
 NAMESPACE: Final = 1

@@ -14,9 +14,9 @@ from impl.api.block.scsi.task import (
     require,
 )
 from impl.services.volumes.disk import STATUS_BYTES_MAX
+from impl.services.volumes.log.journal import SECTOR_BYTES
 from impl.services.volumes.log.objects import MIB
 from impl.services.volumes.log.runs import alternating
-from impl.services.volumes.log.trace import SECTOR_BYTES
 
 BYTCHK, NDOB, UNMAP = 0x02, 0x01, 0x08
 ANY_COUNT: Final = 2**32

@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.api.block.scsi import task as limits
 from impl.api.block.scsi.task import Sense, Task, require
-from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.log.journal import BLOCK_BYTES, SECTOR_BYTES
 
 NO_DEVICE: Final = 0x7F
 SPC_4, HISUP_FORMAT_2, CMDQUE = 6, 0x12, 0x02

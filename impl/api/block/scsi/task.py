@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from impl.services.volumes.disk import Disk
-from impl.services.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.disk import VolumeDevice
+from impl.services.volumes.log.journal import SECTOR_BYTES
 
 GOOD, CHECK_CONDITION, RESERVATION_CONFLICT = 0x00, 0x02, 0x18
 TRANSFER_BLOCKS_MAX: Final = 2048
@@ -83,7 +83,7 @@ class Nexus:
 
     port: str
     unit: Unit
-    disk: Disk
+    disk: VolumeDevice
     size_bytes: int
     abort: Callable[[], None]
     disconnect: Callable[[], None]
@@ -101,7 +101,7 @@ class Task:
     wanted_bytes: int = 0
 
     @property
-    def disk(self) -> Disk:
+    def disk(self) -> VolumeDevice:
         return self.nexus.disk
 
     def number(self, start: int, end: int) -> int:

@@ -21,7 +21,7 @@ from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connectio
 from impl.config.apis import ChapAccount, VolumeSettings
 from impl.config.schema import Address
 from impl.request_scope import DocumentBudget
-from impl.services.volumes.disk import Disk
+from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.tests.rig import Rig, filled
 from impl.tests.waiting import until
 
@@ -144,7 +144,7 @@ def test_iscsi_data_is_sent_with_its_digest_and_not_written_with_a_wrong_one() -
     asyncio.run(check())
 
 
-async def scsi(disk: Disk, port: str, cdb: bytes, content: bytes = b"") -> int:
+async def scsi(disk: VolumeDevice, port: str, cdb: bytes, content: bytes = b"") -> int:
     """The status of a command."""
     nexus = Nexus(port, Unit(), disk, disk.size_bytes, lambda: None, lambda: None)
     try:
@@ -155,7 +155,7 @@ async def scsi(disk: Disk, port: str, cdb: bytes, content: bytes = b"") -> int:
 
 
 def test_a_persistent_reservation_moves_with_its_volume_until_it_is_preempted() -> None:
-    async def reserve_out(disk: Disk, port: str, action: int, *keys: int) -> None:
+    async def reserve_out(disk: VolumeDevice, port: str, action: int, *keys: int) -> None:
         assert not await scsi(disk, port, struct.pack(">BBB2xI", 0x5F, action, 1, 24), struct.pack(">QQ8x", *keys))
 
     async def check() -> None:

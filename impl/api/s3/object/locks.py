@@ -15,7 +15,7 @@ from impl.api.s3.object.amendments import amended
 from impl.api.s3.wire import lock_headers
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of
 from impl.model import Attributes
-from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.s3_errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.services.rules.object_lock import LegalHold, Retention
 
@@ -54,12 +54,12 @@ async def put(call: Call) -> Response:
     return Response(200, await amended(call, wanted, relocked))
 
 
-async def _lock(call: Call) -> Lock:
+async def _lock(call: Call) -> ObjectLock:
     _check_enabled(call)
     return lock_of((await objects.requested_version(call)).attributes)
 
 
-def retention_of(lock: Lock) -> Retention:
+def retention_of(lock: ObjectLock) -> Retention:
     """A lock's retention as a document."""
     return Retention(lock.mode, moment_of(iso_time(lock.until_ms)) if lock.mode else None)
 
@@ -74,7 +74,7 @@ async def with_document(call: Call) -> Call:
     until = retention.retain_until_date
     if (retention.mode is None) != (until is None):
         raise MalformedXML("A retention has both Mode and RetainUntilDate, or neither.")
-    lock = Lock(retention.mode, epoch_ms(until) if until else 0)
+    lock = ObjectLock(retention.mode, epoch_ms(until) if until else 0)
     return _with_headers(call, lock_headers.of_retention(lock))
 
 

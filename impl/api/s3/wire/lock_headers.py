@@ -5,7 +5,7 @@ from typing import Final, cast, get_args
 
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of
 from impl.model import Attributes
-from impl.protocol.retention import Hold, Lock, Mode, with_lock
+from impl.protocol.retention import Hold, Mode, ObjectLock, with_lock
 from impl.s3_errors import InvalidArgument
 
 MODE: Final = "x-amz-object-lock-mode"
@@ -19,7 +19,7 @@ def are_in(headers: Mapping[str, str]) -> bool:
     return MODE in headers or UNTIL in headers or HOLD in headers
 
 
-def requested(headers: Mapping[str, str]) -> Lock:
+def requested(headers: Mapping[str, str]) -> ObjectLock:
     """The lock that a request asks for. Raises InvalidArgument."""
     mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(HOLD)
     if (mode is None) != (until is None):
@@ -30,7 +30,7 @@ def requested(headers: Mapping[str, str]) -> Lock:
     moment = moment_of(until) if until and "T" in until else None  # a policy would take 20300131 for seconds
     if until is not None and moment is None:
         raise InvalidArgument(f"{UNTIL} is {until[:80]!r}; use ISO 8601: 2030-01-31T00:00:00Z", ArgumentName=UNTIL)
-    return Lock(cast(Mode | None, mode), epoch_ms(moment) if moment else 0, cast(Hold | None, hold))
+    return ObjectLock(cast(Mode | None, mode), epoch_ms(moment) if moment else 0, cast(Hold | None, hold))
 
 
 def of_request(headers: Mapping[str, str]) -> Attributes:
@@ -48,6 +48,6 @@ def completed(upload: Attributes) -> Attributes:
     return (*(pair for pair in upload if pair[0] not in (MODE, UNTIL, HOLD)), *of_request(dict(upload)))
 
 
-def of_retention(lock: Lock) -> dict[str, str]:
+def of_retention(lock: ObjectLock) -> dict[str, str]:
     """The headers that describe a lock's retention."""
     return {MODE: lock.mode, UNTIL: iso_time(lock.until_ms)} if lock.mode else {}

@@ -6,15 +6,15 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from impl.services.volumes.log.objects import MIB, origin_of
-from impl.services.volumes.log.runs import Run
-from impl.services.volumes.log.writer import Writer
+from impl.services.volumes.log.runs import BlockRun
+from impl.services.volumes.log.writer import VolumeWriter
 
 BATCH_BYTES: Final = 16 * MIB
 """How much one checkpoint moves."""
 FLATTEN_BYTES_MAX: Final = 1024 * MIB
 
 
-async def compact(writer: Writer, shared_seq: int) -> int:
+async def compact(writer: VolumeWriter, shared_seq: int) -> int:
     """Empty the extents of which at most half is in use. Returns the number of bytes moved.
 
     Those of other journals, and those up to record `shared_seq`, stay: a snapshot may keep them anyway.
@@ -31,7 +31,7 @@ async def compact(writer: Writer, shared_seq: int) -> int:
     return await _move(writer, sparse.__contains__) if sparse else 0
 
 
-async def flatten(writer: Writer) -> int:
+async def flatten(writer: VolumeWriter) -> int:
     """Copy up to FLATTEN_BYTES_MAX that a clone still shares with its origin. Returns their number, 0 at the end."""
     await writer.checkpoint()
     return await _move(
@@ -39,8 +39,8 @@ async def flatten(writer: Writer) -> int:
     )
 
 
-async def _move(writer: Writer, is_given_up: Callable[[str], bool], bytes_max: float = math.inf) -> int:
-    batch: list[Run] = []
+async def _move(writer: VolumeWriter, is_given_up: Callable[[str], bool], bytes_max: float = math.inf) -> int:
+    batch: list[BlockRun] = []
     found_bytes = moved_bytes = 0
     async for run in _mapped(writer):
         if is_given_up(run.extent):
@@ -56,7 +56,7 @@ async def _move(writer: Writer, is_given_up: Callable[[str], bool], bytes_max: f
     return found_bytes
 
 
-async def _mapped(writer: Writer) -> AsyncIterator[Run]:
+async def _mapped(writer: VolumeWriter) -> AsyncIterator[BlockRun]:
     async for _, page in writer.journal.tree.pages(writer.journal.root, set()):
         for run in page.runs:
             yield run

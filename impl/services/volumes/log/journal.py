@@ -5,29 +5,30 @@ former writer, and the journal is trimmed without any deletion. Each record also
 so there is no second register that could disagree with it.
 """
 
+import zlib
 from typing import Final
 
 import msgspec
 
 from impl.errors import ChecksumMismatch, Overloaded
 from impl.model import VOLUMES_START
-from impl.services.volumes.log.objects import EMPTY, Backing, Home, Objects, Ref
-from impl.services.volumes.log.runs import Run, Runs
-from impl.services.volumes.log.store import Found, each
-from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.log.objects import EMPTY, Backing, Home, Ref, TaggedValue, VolumeObjects, each
+from impl.services.volumes.log.runs import BlockRun, BlockRuns
+from impl.services.volumes.log.tree import ExtentMap
+from impl.trace import SharedTrace
 
 JOURNALS_START: Final = VOLUMES_START + "j/"
 LOADS_MAX: Final = 10
 
 
-class Record(msgspec.Struct, frozen=True):
+class JournalRecord(msgspec.Struct, frozen=True):
     """One atomic batch of changes, by the writer of `epoch`. `root` is the map of the volume after record `base`."""
 
     seq: int
     epoch: int
     base: int
     root: Ref
-    runs: list[Run] = []
+    runs: list[BlockRun] = []
 
 
 class Journal:
@@ -35,16 +36,16 @@ class Journal:
 
     def __init__(self, backing: Backing, home: Home, root: Ref = EMPTY) -> None:
         self.home = home
-        self.tree = Tree(Objects(backing, home))
-        self.trace = backing.trace.of(home.journal)
+        self.tree = ExtentMap(VolumeObjects(backing, home))
+        self.trace = backing.trace.bind(journal=home.journal)
         self._store = backing.store
         self._prefix = f"{JOURNALS_START}{home.journal}/"
         self.seq = self.epoch = self.base = 0
         self.root = root
-        self.tail = Runs()
-        self._records: list[Record] = []
+        self.tail = BlockRuns()
+        self._records: list[JournalRecord] = []
 
-    async def last(self) -> Record:
+    async def last(self) -> JournalRecord:
         """A record that is no older than any that had landed before this call.
 
         Raises ChecksumMismatch if there is none.
@@ -80,12 +81,12 @@ class Journal:
             self._apply(record)
         await self.load()
 
-    async def append(self, record: Record) -> bool:
+    async def append(self, record: JournalRecord) -> bool:
         """Make the next record durable at a quorum. False if another record has got its number."""
         replaced = max(record.seq - self.home.layout.slots, 0)
         assert record.seq == self.seq + 1, "records have no gaps"
         assert replaced <= record.base, "a record is replaced only once a checkpoint has its changes"
-        value = Found(record.seq, msgspec.msgpack.encode(record))
+        value = TaggedValue(record.seq, msgspec.msgpack.encode(record))
         if not await self._store.put(self._slot(record.seq), value, expected=replaced):
             return False
         self._apply(record)
@@ -95,9 +96,9 @@ class Journal:
         """Switch to another checkpoint; the image stays the same."""
         self.base, self.root = base, root
         self._records = [record for record in self._records if record.seq > base]
-        self.tail = Runs().overlay(run for record in self._records for run in record.runs)
+        self.tail = BlockRuns().overlay(run for record in self._records for run in record.runs)
 
-    def _apply(self, record: Record) -> None:
+    def _apply(self, record: JournalRecord) -> None:
         self.trace.emit("Land", epoch=record.epoch, number=record.seq)
         self.seq, self.epoch = record.seq, record.epoch
         self._records.append(record)
@@ -105,9 +106,29 @@ class Journal:
         if record.base > self.base:
             self.rebase(record.base, record.root)
 
-    async def _in_slot_of(self, seq: int) -> Record | None:
+    async def _in_slot_of(self, seq: int) -> JournalRecord | None:
         found = await self._store.get(self._slot(seq))
-        return None if found is None else msgspec.msgpack.decode(found.body, type=Record)
+        return None if found is None else msgspec.msgpack.decode(found.body, type=JournalRecord)
 
     def _slot(self, seq: int) -> str:
         return f"{self._prefix}{seq % self.home.layout.slots}"
+
+
+SECTOR_BYTES: Final = 512
+BLOCK_BYTES: Final = 4096
+SAMPLED_BYTES: Final = 16 * BLOCK_BYTES
+KEEP: Final = -1
+"""In place of the value of a sector that a request does not touch."""
+
+
+def sampled(trace: SharedTrace, start: int, end: int, content: bytes = b"") -> list[int]:
+    """The value of each sampled sector, if the range has this content; no content means zeros.
+
+    The sectors of Volume.tla are a sample: the first of each of a volume's first blocks, with a checksum as its value.
+    """
+    if not trace.is_on:
+        return []
+    return [
+        zlib.crc32(content[at - start : at - start + SECTOR_BYTES].rstrip(b"\0")) >> 1 if start <= at < end else KEEP
+        for at in range(0, SAMPLED_BYTES, BLOCK_BYTES)
+    ]

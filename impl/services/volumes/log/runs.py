@@ -14,7 +14,7 @@ _START: Final = attrgetter("start")
 _END: Final = attrgetter("end")
 
 
-class Run(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class BlockRun(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The bytes [start, end): they are `content`, or at `offset` in `extent`; with neither, they are zeros.
 
     `stamp` identifies the journal record that wrote them, and stays when they are moved to another extent.
@@ -35,29 +35,29 @@ class Run(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def is_hole(self) -> bool:
         return not self.content and not self.extent
 
-    def cut(self, start: int, end: int) -> "Run":
+    def cut(self, start: int, end: int) -> "BlockRun":
         """The part of the run that lies in a range, which must overlap it."""
         if start <= self.start and self.end <= end:
             return self
         start, end = max(start, self.start), min(end, self.end)
         skipped = start - self.start
         content = self.content[skipped : skipped + end - start]
-        return Run(start, end, content, self.extent, self.offset + skipped if self.extent else 0, self.stamp)
+        return BlockRun(start, end, content, self.extent, self.offset + skipped if self.extent else 0, self.stamp)
 
 
-class Runs:
+class BlockRuns:
     """Runs in ascending order, of which no two overlap; that must be true of those that it starts with."""
 
-    def __init__(self, runs: Iterable[Run] = ()) -> None:
+    def __init__(self, runs: Iterable[BlockRun] = ()) -> None:
         self._runs = list(runs)
 
-    def __iter__(self) -> Iterator[Run]:
+    def __iter__(self) -> Iterator[BlockRun]:
         return iter(self._runs)
 
     def __len__(self) -> int:
         return len(self._runs)
 
-    def overlay(self, runs: Iterable[Run]) -> "Runs":
+    def overlay(self, runs: Iterable[BlockRun]) -> "BlockRuns":
         """Add runs, each of which replaces whatever it overlaps. Returns this object."""
         for run in runs:
             span = self._span(run.start, run.end)
@@ -67,7 +67,7 @@ class Runs:
             self._runs[span] = [*before, run, *after]
         return self
 
-    def within(self, start: int, end: int) -> list[Run]:
+    def within(self, start: int, end: int) -> list[BlockRun]:
         """The runs of a range, cut to it."""
         return [run.cut(start, end) for run in self._runs[self._span(start, end)]] if start < end else []
 
@@ -94,7 +94,7 @@ def alternating(ranges: Iterable[Range], start: int, end: int) -> Iterator[tuple
     return ((low, high, bool(index % 2)) for index, (low, high) in enumerate(pairwise(edges)) if low < high)
 
 
-def differing(one: Runs, other: Runs) -> list[Range]:
+def differing(one: BlockRuns, other: BlockRuns) -> list[Range]:
     """The ranges that were not written by the same record in both."""
     edges = sorted({edge for run in (*one, *other) for edge in (run.start, run.end)})
     return joined(

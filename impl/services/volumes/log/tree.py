@@ -6,25 +6,24 @@ which share the pages that have not changed between them. Pages are read on dema
 
 from collections.abc import AsyncIterator, Iterable, Sequence
 
-from impl.services.volumes.log.objects import EMPTY, Objects, Page, Ref
-from impl.services.volumes.log.runs import Range, Run, Runs, differing
-from impl.services.volumes.log.store import each
+from impl.services.volumes.log.objects import EMPTY, MapPage, Ref, VolumeObjects, each
+from impl.services.volumes.log.runs import BlockRun, BlockRuns, Range, differing
 
 
-class Tree:
+class ExtentMap:
     """Reads and writes the maps of one volume."""
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(self, objects: VolumeObjects) -> None:
         self.objects = objects
         self._layout = objects.home.layout
 
-    async def runs(self, root: Ref, start: int, end: int, above: Sequence[Run] = ()) -> list[Run]:
+    async def runs(self, root: Ref, start: int, end: int, above: Sequence[BlockRun] = ()) -> list[BlockRun]:
         """The runs of a range that are not holes, with those `above`, which lie within it, laid over the map's."""
         is_covered = sum(run.size_bytes for run in above) == end - start
         below = [] if is_covered else await self._runs(root, self._layout.height, start, end)
-        return [run for run in Runs(below).overlay(above) if not run.is_hole]
+        return [run for run in BlockRuns(below).overlay(above) if not run.is_hole]
 
-    async def read(self, root: Ref, start: int, end: int, above: Sequence[Run] = ()) -> bytes:
+    async def read(self, root: Ref, start: int, end: int, above: Sequence[BlockRun] = ()) -> bytes:
         """The bytes of a range; zeros where nothing is mapped."""
         runs = await self.objects.unpack(await self.runs(root, start, end, above))
         if len(runs) == 1 and runs[0].size_bytes == end - start:
@@ -34,16 +33,16 @@ class Tree:
             content[run.start - start : run.end - start] = run.content
         return bytes(content)
 
-    async def fold(self, root: Ref, changes: Iterable[Run], seq: int) -> Ref:
+    async def fold(self, root: Ref, changes: Iterable[BlockRun], seq: int) -> Ref:
         """Store the map with these ascending changes, for the state after record `seq` (spec: StoreMap)."""
-        packed = Runs(await self.objects.pack(seq, list(changes)))
+        packed = BlockRuns(await self.objects.pack(seq, list(changes)))
         return await self._fold(root, self._layout.height, 0, packed, seq) if packed else root
 
     def differences(self, one: Ref, other: Ref, start: int, end: int) -> AsyncIterator[Range]:
         """Where two maps differ within a range, in ascending order. Pages that they share are not read."""
         return self._differences((one, other), self._layout.height, start, end)
 
-    async def pages(self, root: Ref, seen: set[str]) -> AsyncIterator[tuple[str, Page]]:
+    async def pages(self, root: Ref, seen: set[str]) -> AsyncIterator[tuple[str, MapPage]]:
         """The pages of a map with their names, except those in `seen` and all below them. Adds the names to it."""
         waiting = [root] if root.name else []
         while waiting:
@@ -59,16 +58,16 @@ class Tree:
         span = self._layout.span_bytes(level - 1)
         return [(at, max(at, start), min(at + span, end)) for at in range(start - start % span, end, span)]
 
-    async def _runs(self, ref: Ref, level: int, start: int, end: int) -> list[Run]:
+    async def _runs(self, ref: Ref, level: int, start: int, end: int) -> list[BlockRun]:
         page = await self.objects.page(ref)
         if not page.children:
-            return Runs(page.runs).within(start, end)
+            return BlockRuns(page.runs).within(start, end)
         runs = []
         for at, low, high in self._children(level, start, end):
             runs += await self._runs(page.children.get(at, EMPTY), level - 1, low, high)
         return runs
 
-    async def _fold(self, ref: Ref, level: int, start: int, changes: Runs, seq: int) -> Ref:
+    async def _fold(self, ref: Ref, level: int, start: int, changes: BlockRuns, seq: int) -> Ref:
         end = start + self._layout.span_bytes(level)
         own = changes.within(start, end)
         is_covered = sum(run.size_bytes for run in own) == end - start
@@ -76,8 +75,8 @@ class Tree:
             return EMPTY
         page = await self.objects.page(EMPTY if is_covered else ref)
         if level == 0:
-            runs = [run for run in Runs(page.runs).overlay(own) if not run.is_hole]
-            return await self.objects.put_page(seq, Page(runs))
+            runs = [run for run in BlockRuns(page.runs).overlay(own) if not run.is_hole]
+            return await self.objects.put_page(seq, MapPage(runs))
 
         async def fold_child(at: int) -> tuple[int, Ref]:
             return at, await self._fold(page.children.get(at, EMPTY), level - 1, at, changes, seq)
@@ -86,14 +85,14 @@ class Tree:
         changed = [at for at, low, high in touched if changes.overlaps(low, high)]
         folded = await each(fold_child, changed) if level == 1 else [await fold_child(at) for at in changed]
         children = {at: child for at, child in (page.children | dict(folded)).items() if child != EMPTY}
-        return await self.objects.put_page(seq, Page(children=children))
+        return await self.objects.put_page(seq, MapPage(children=children))
 
     async def _differences(self, refs: tuple[Ref, Ref], level: int, start: int, end: int) -> AsyncIterator[Range]:
         if refs[0] == refs[1]:
             return
         one, other = [await self.objects.page(ref) for ref in refs]
         if level == 0:
-            for found in differing(*(Runs(Runs(page.runs).within(start, end)) for page in (one, other))):
+            for found in differing(*(BlockRuns(BlockRuns(page.runs).within(start, end)) for page in (one, other))):
                 yield found
             return
         for at, low, high in self._children(level, start, end):

@@ -12,10 +12,9 @@ from typing import Final
 import structlog
 
 from impl.errors import AmberioError, VolumeLost
-from impl.services.volumes.log.journal import LOADS_MAX, Journal, Record
+from impl.services.volumes.log.journal import BLOCK_BYTES, LOADS_MAX, Journal, JournalRecord, sampled
 from impl.services.volumes.log.objects import MIB
-from impl.services.volumes.log.runs import Run, Runs
-from impl.services.volumes.log.trace import BLOCK_BYTES
+from impl.services.volumes.log.runs import BlockRun, BlockRuns
 
 DIRTY_BYTES_MAX: Final = 8 * MIB
 """Writes wait while this much is unsent; a record is sent at half of it. A change counts as a block at least."""
@@ -25,7 +24,7 @@ TAIL_RUNS_MAX: Final = 65_536
 log = structlog.get_logger(__name__)
 
 
-class Writer:
+class VolumeWriter:
     """Writes to a volume in one epoch. Its methods raise VolumeLost once it has failed, and may be cancelled.
 
     Hold `turn` to call `write`; holding it longer keeps others from writing. `changed_bytes` counts all changes.
@@ -38,9 +37,9 @@ class Writer:
         self.failure = ""
         self.changed_bytes = 0
         self._objects = journal.tree.objects
-        self._dirty = Runs()
+        self._dirty = BlockRuns()
         self._dirty_bytes = 0
-        self._sending: Runs | None = None
+        self._sending: BlockRuns | None = None
         self._wanted = 0
         self._progress = asyncio.Event()
         self._folding = asyncio.Lock()
@@ -58,7 +57,7 @@ class Writer:
                 return
         raise VolumeLost("another node has attached the volume at the same time")
 
-    async def write(self, run: Run) -> None:
+    async def write(self, run: BlockRun) -> None:
         """Take a change into the cache (spec: Write)."""
         while self._dirty_bytes >= DIRTY_BYTES_MAX:
             await self._reach(self.journal.seq + 1)
@@ -67,7 +66,7 @@ class Writer:
         self._dirty_bytes += max(len(run.content), BLOCK_BYTES)
         self.changed_bytes += run.size_bytes
         trace = self.journal.trace
-        trace.emit("Write", epoch=self.epoch, values=trace.values(run.start, run.end, run.content))
+        trace.emit("Write", epoch=self.epoch, values=sampled(trace, run.start, run.end, run.content))
         if 2 * self._dirty_bytes >= DIRTY_BYTES_MAX:
             self.begin_flush()
 
@@ -84,7 +83,7 @@ class Writer:
         if self._dirty and not self.failure:
             self._want(self._next_seq)
 
-    async def checkpoint(self, moved: Sequence[Run] = ()) -> None:
+    async def checkpoint(self, moved: Sequence[BlockRun] = ()) -> None:
         """Fold the tail into the map, and record that. Runs of the map that are `moved` are copied to new extents."""
         await self.flush()
         while not await self._fold(moved):
@@ -147,13 +146,13 @@ class Writer:
         if self._fullness >= 1:
             await self._fold()
         seq, base, root = journal.seq + 1, journal.base, journal.root
-        self._sending, self._dirty, self._dirty_bytes = self._dirty, Runs(), 0
+        self._sending, self._dirty, self._dirty_bytes = self._dirty, BlockRuns(), 0
         journal.trace.emit("Send", epoch=self.epoch, number=seq, base=base)
         stamp = int(self._objects.backing.new_id(), 16)
-        runs = [Run(run.start, run.end, run.content, stamp=stamp) for run in self._sending]
+        runs = [BlockRun(run.start, run.end, run.content, stamp=stamp) for run in self._sending]
         if sum(len(run.content) for run in runs) > journal.home.layout.inline_bytes:
             runs = await self._objects.pack(seq, runs)
-        if not await journal.append(Record(seq, self.epoch, base, root, runs)):
+        if not await journal.append(JournalRecord(seq, self.epoch, base, root, runs)):
             return False
         self._sending = None
         journal.trace.emit("Acknowledge", epoch=self.epoch)
@@ -165,7 +164,7 @@ class Writer:
         except AmberioError as error:  # the next record tries again
             log.warning("a checkpoint failed", journal=self.journal.home.journal, reason=str(error))
 
-    async def _fold(self, moved: Sequence[Run] = ()) -> bool:
+    async def _fold(self, moved: Sequence[BlockRun] = ()) -> bool:
         """Make a checkpoint, which the next record will name.
 
         False if the last record has one already: the collector would take the objects of a second one for garbage.
@@ -176,7 +175,7 @@ class Writer:
             if seq == journal.base:
                 return False
             current = [run for old in moved for run in await journal.tree.runs(root, old.start, old.end)]
-            changes = Runs().overlay(await self._objects.unpack(current)).overlay(tail)
+            changes = BlockRuns().overlay(await self._objects.unpack(current)).overlay(tail)
             root = await journal.tree.fold(root, changes, seq)
             journal.trace.emit("StoreMap", epoch=self.epoch, number=seq)
             journal.rebase(seq, root)

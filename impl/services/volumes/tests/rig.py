@@ -6,33 +6,34 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from impl.environment import RealRandom
-from impl.services.volumes.catalog import Catalog, Holder
-from impl.services.volumes.collector import Collector
-from impl.services.volumes.disk import Disk
+from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
+from impl.services.volumes.collector import VolumeCollector
+from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.gateway import Gateway
-from impl.services.volumes.log.objects import Backing, Layout
-from impl.services.volumes.log.store import Found
+from impl.services.volumes.log.objects import Backing, TaggedValue, VolumeLayout
 from impl.services.volumes.operations import Operations
 
 SECTOR: Final = 512
-TINY: Final = Layout(slots=3, inline_bytes=SECTOR, extent_bytes=3 * SECTOR, chunk_bytes=4 * SECTOR, fanout=2, height=2)
+TINY: Final = VolumeLayout(
+    slots=3, inline_bytes=SECTOR, extent_bytes=3 * SECTOR, chunk_bytes=4 * SECTOR, fanout=2, height=2
+)
 SIZE: Final = TINY.span_bytes(TINY.height)
 
 
 class MemoryStore:
     """A `Store`. `before` is awaited ahead of each read and write, with "get" or "put" and the path."""
 
-    def __init__(self, registers: dict[str, Found]) -> None:
+    def __init__(self, registers: dict[str, TaggedValue]) -> None:
         self.registers = registers
         self.before: Callable[[str, str], Awaitable[object]] = lambda verb, path: asyncio.sleep(0)
 
-    async def get(self, path: str, known: Found | None = None) -> Found | None:
+    async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
         await self.before("get", path)
         return self.registers.get(path)
 
-    async def put(self, path: str, value: Found, expected: int | None = None) -> bool:
+    async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         await self.before("put", path)
-        if expected not in (None, self.registers.get(path, Found(0, b"")).tag):
+        if expected not in (None, self.registers.get(path, TaggedValue(0, b"")).tag):
             return False
         self.registers[path] = value
         return True
@@ -65,16 +66,16 @@ class JumpingClock:
 class Rig:
     """One node. It takes all others for dead, unless they are in `alive`."""
 
-    def __init__(self, registers: dict[str, Found] | None = None, node: str = "n1", cache_bytes: int = 0) -> None:
+    def __init__(self, registers: dict[str, TaggedValue] | None = None, node: str = "n1", cache_bytes: int = 0) -> None:
         self.registers = {} if registers is None else registers
         self.store, self.clock = MemoryStore(self.registers), JumpingClock()
         self.alive: set[str] = set()
-        self.catalog = Catalog(Backing(self.store, RealRandom(), cache_bytes), self.clock)
-        self.gateway = Gateway(self.catalog, Holder(node, 1), lambda holder: holder.node in self.alive)
-        self.operations, self.collector = Operations(self.gateway), Collector(self.catalog)
+        self.catalog = VolumeCatalog(Backing(self.store, RealRandom(), cache_bytes), self.clock)
+        self.gateway = Gateway(self.catalog, VolumeHolder(node, 1), lambda holder: holder.node in self.alive)
+        self.operations, self.collector = Operations(self.gateway), VolumeCollector(self.catalog)
 
     @contextlib.asynccontextmanager
-    async def open(self, name: str = "v", client: str | None = None) -> AsyncIterator[Disk]:
+    async def open(self, name: str = "v", client: str | None = None) -> AsyncIterator[VolumeDevice]:
         async with self.gateway.open(await self.gateway.find(name, client)) as disk:
             yield disk
 

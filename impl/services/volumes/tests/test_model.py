@@ -6,11 +6,11 @@ from itertools import combinations, product
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.services.volumes import deltas
 from impl.services.volumes.catalog import CATALOG
 from impl.services.volumes.log import cleaning
-from impl.services.volumes.log.objects import Objects
-from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.log.objects import VolumeObjects
+from impl.services.volumes.log.tree import ExtentMap
+from impl.services.volumes.operations import delta_of
 from impl.services.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 KINDS = ("write",) * 4 + (
@@ -80,12 +80,12 @@ class Model:
 
     async def check_snapshots(self) -> None:
         for volume in (await self.rig.catalog.read()).values():
-            tree = Tree(Objects(self.rig.catalog.backing, volume.home))
+            tree = ExtentMap(VolumeObjects(self.rig.catalog.backing, volume.home))
             for one, other in product((await self.rig.catalog.snapshots(volume)).values(), repeat=2):
                 image, wanted = (self.images[f"{volume.name}@{each.name}"] for each in (one, other))
                 assert other.root.used_bytes == SIZE - wanted.count(0)
                 differing = sum(image[at] != wanted[at] for at in range(0, SIZE, SECTOR))
-                pieces = (await deltas.delta_of(tree, one.root, other, 0)).pieces
+                pieces = (await delta_of(tree, one.root, other, 0)).pieces
                 assert sum(piece.end - piece.start for piece in pieces) == differing * SECTOR
                 for piece in pieces:
                     image = overwritten(image, piece.start, piece.content or bytes(piece.end - piece.start))

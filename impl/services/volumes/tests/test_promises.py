@@ -15,13 +15,13 @@ from impl.errors import (
     VolumeLost,
 )
 from impl.services.volumes.catalog import CATALOG, Qos
-from impl.services.volumes.disk import Disk
+from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.gateway import LINGER_S
 from impl.services.volumes.log.objects import MIB, OBJECTS_START
 from impl.services.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 
-def story(test: Callable[[Rig, Disk], Awaitable[None]]) -> Callable[[], None]:
+def story(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[], None]:
     """Run a test with an open volume that is full of ones, all in its checkpoint."""
 
     async def run() -> None:
@@ -56,7 +56,7 @@ def stored_bytes(rig: Rig) -> int:
 
 
 @story
-async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk: Disk) -> None:
+async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2))
     assert await rig.after_crash().read() == filled(1)
     await disk.flush()
@@ -64,7 +64,7 @@ async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk:
 
 
 @story
-async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: Disk) -> None:
+async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: VolumeDevice) -> None:
     await rig.collector.collect()
     for path in [path for path in rig.registers if path.startswith(OBJECTS_START)]:
         damaged = rig.after_crash()
@@ -79,14 +79,14 @@ async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: Disk) -> No
 
 
 @story
-async def test_a_partial_write_to_an_uncached_chunk_does_not_destroy_the_rest(rig: Rig, disk: Disk) -> None:
+async def test_a_partial_write_to_an_uncached_chunk_does_not_destroy_the_rest(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(SECTOR, filled(2, 1))
     await disk.writer.checkpoint()
     assert await rig.after_crash().read() == filled(1, 1) + filled(2, 1) + filled(1, 14)
 
 
 @story
-async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(rig: Rig, disk: Disk) -> None:
+async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2), is_durable=True)
     await rig.operations.snapshot("v", "s")
     await disk.write(0, filled(3), is_durable=True)
@@ -95,13 +95,13 @@ async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(r
 
 
 @story
-async def test_the_id_of_a_volume_does_not_change_at_a_restart_or_a_rollback(rig: Rig, disk: Disk) -> None:
+async def test_the_id_of_a_volume_does_not_change_at_a_restart_or_a_rollback(rig: Rig, disk: VolumeDevice) -> None:
     await rig.operations.snapshot("v", "s")
     assert (await rig.after_crash().operations.roll_back("v", "s")).id == disk.volume.id == disk.uid.hex()
 
 
 @story
-async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: Rig, disk: Disk) -> None:
+async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: Rig, disk: VolumeDevice) -> None:
     for qos, wanted_s in ((Qos(iops=10, burst_s=2), 1), (Qos(bytes_per_s=5 * SECTOR, burst_s=0), 6), (Qos(), 0)):
         await rig.operations.configure("v", qos=qos)
         began_s = rig.clock.now_s
@@ -117,7 +117,9 @@ async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: R
 
 
 @story
-async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_not_land(rig: Rig, disk: Disk) -> None:
+async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_not_land(
+    rig: Rig, disk: VolumeDevice
+) -> None:
     async def take_over() -> None:
         async with Rig(rig.registers, "n2").open() as other:
             for _ in range(3 * TINY.slots):
@@ -130,7 +132,9 @@ async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_
 
 
 @story
-async def test_a_live_holder_keeps_its_volume_until_it_is_detached_and_then_reads_nothing(rig: Rig, disk: Disk) -> None:
+async def test_a_live_holder_keeps_its_volume_until_it_is_detached_and_then_reads_nothing(
+    rig: Rig, disk: VolumeDevice
+) -> None:
     other = Rig(rig.registers, "n2")
     other.alive.add("n1")
     for refused in (other.read, other.operations.delete, rig.operations.delete):
@@ -142,7 +146,7 @@ async def test_a_live_holder_keeps_its_volume_until_it_is_detached_and_then_read
 
 
 @story
-async def test_a_reader_beside_the_writer_sees_every_flush(rig: Rig, disk: Disk) -> None:
+async def test_a_reader_beside_the_writer_sees_every_flush(rig: Rig, disk: VolumeDevice) -> None:
     async with Rig(rig.registers, "n2").open("v@live") as reader:
         for behind in range(1, 3 * TINY.slots):
             for _ in range(behind):
@@ -154,7 +158,7 @@ async def test_a_reader_beside_the_writer_sees_every_flush(rig: Rig, disk: Disk)
 
 
 @story
-async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: Disk) -> None:
+async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2))
     before_first(rig, ("put", ""), no_quorum)
     for _ in range(2):
@@ -164,7 +168,7 @@ async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: Disk) -> N
 
 
 @story
-async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_found(rig: Rig, disk: Disk) -> None:
+async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_found(rig: Rig, disk: VolumeDevice) -> None:
     async def replace_all() -> None:
         await disk.write(0, filled(2))
         await disk.writer.checkpoint()
@@ -178,7 +182,7 @@ async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_foun
 
 
 @story
-async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig: Rig, disk: Disk) -> None:
+async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig: Rig, disk: VolumeDevice) -> None:
     async def snapshot_and_replace() -> None:
         await rig.operations.snapshot("v", "s")
         await disk.write(0, filled(2))
@@ -190,13 +194,13 @@ async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig
 
 
 @story
-async def test_concurrent_modifications_lose_no_update(rig: Rig, disk: Disk) -> None:
+async def test_concurrent_modifications_lose_no_update(rig: Rig, disk: VolumeDevice) -> None:
     await asyncio.gather(*(disk.modify(0, SECTOR, lambda old: filled(old[0] + 1, 1)) for _ in range(10)))
     assert (await rig.after_crash().read())[0] == 11
 
 
 @story
-async def test_a_host_that_is_removed_is_shut_out_at_once_and_of_clones_too(rig: Rig, disk: Disk) -> None:
+async def test_a_host_that_is_removed_is_shut_out_at_once_and_of_clones_too(rig: Rig, disk: VolumeDevice) -> None:
     await rig.operations.snapshot("v", "s")
     await rig.operations.configure("v", hosts=("chap:bob",))
     await rig.operations.clone("v", "s", "c")
@@ -209,7 +213,7 @@ async def test_a_host_that_is_removed_is_shut_out_at_once_and_of_clones_too(rig:
 
 
 @story
-async def test_bad_sizes_names_and_ranges_change_nothing(rig: Rig, disk: Disk) -> None:
+async def test_bad_sizes_names_and_ranges_change_nothing(rig: Rig, disk: VolumeDevice) -> None:
     before, operations = dict(rig.registers), rig.operations
     for attempt in (operations.configure("v", size_bytes=SECTOR), operations.create("a/b", SIZE), disk.write(1, b"x")):
         with pytest.raises(InvalidArgument):

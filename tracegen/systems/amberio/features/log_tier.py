@@ -6,10 +6,10 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.config.settings import Settings
 from impl.config.tiers import LogSettings
-from impl.logtier.tier import Sizes, Surroundings
+from impl.logtier.tier import LogEnvironment, LogSizes
 from tracegen.systems.amberio.features.logged_buckets import MARK, PLAIN, RETENTION_S, VERSIONED, LoggedBucketsWorkload
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.environment import SimRandom
@@ -32,7 +32,7 @@ SETTINGS: Final = LogSettings(
     retention_s=RETENTION_S,
     hot_bytes=300_000,
 )
-SIZES: Final = Sizes(part_bytes=30_000)
+SIZES: Final = LogSizes(part_bytes=30_000)
 FAULT_SHARE: Final = 0.1
 FAULT_S: Final = 0.3
 
@@ -50,13 +50,13 @@ class LogTierWorkload(LoggedBucketsWorkload):
         for node in cluster.nodes:
             cluster.sim_node(node).log_tier = self._open
 
-    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> Surroundings:
+    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> LogEnvironment:
         """A node finds its hot tier as a kill left it, as a power cut did, or not at all."""
         left = self._hot.get(node, MemoryFiles())
         files = self._hot[node] = self.rng.choice((left, left.after_power_cut(self.rng), MemoryFiles()))
         clock, random = self._cluster.sim_node(node).clock, SimRandom(self.rng)
-        archive = RemoteArchive(self._bucket.access(node), Limits(), clock, random)
-        return Surroundings(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
+        archive = RemoteArchive(self._bucket.access(node), ArchiveLimits(), clock, random)
+        return LogEnvironment(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
 
     async def story(self, number: int) -> None:
         """See `FeatureWorkload`."""

@@ -14,8 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
-from impl.archive.bucket import ALWAYS, Bucket, Label
-from impl.archive.interface import Archived
+from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
 from impl.archive.s3 import S3Bucket
 from tracegen.backends.archive.interface import Change, Existing, Held, Outage, Way
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
@@ -87,7 +86,7 @@ class SimBucket:
         self._ways = {node: Way() for node in nodes}
         self._left_in_silence: list[_Asked] = []
 
-    def access(self, name: str) -> Bucket:
+    def access(self, name: str) -> ArchiveBucket:
         """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
         client = SimClient(self._fake_bucket, partial(self._send, name))
         return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
@@ -97,10 +96,12 @@ class SimBucket:
     def hold(self, existing: Sequence[Existing], metadata: Mapping[str, str] | None = None) -> None:
         """Have these objects from the start, each with this metadata."""
         for each in existing:
-            self._fake_bucket.put_object(each.key, each.body, Label(each.content_type, dict(metadata or {})), ALWAYS)
+            self._fake_bucket.put_object(
+                each.key, each.body, ObjectLabel(each.content_type, dict(metadata or {})), ALWAYS
+            )
         self._fake_bucket.changes.clear()
 
-    def objects(self) -> dict[str, tuple[Archived, bytes]]:
+    def objects(self) -> dict[str, tuple[ArchivedObject, bytes]]:
         """All objects by key, as stored."""
         return dict(self._fake_bucket.objects)
 

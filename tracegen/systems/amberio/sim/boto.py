@@ -18,8 +18,7 @@ from typing import Any, Final, NamedTuple
 from botocore.exceptions import ClientError, ConnectionClosedError, ReadTimeoutError
 from botocore.response import StreamingBody
 
-from impl.archive.bucket import Condition, Label
-from impl.archive.interface import Archived, Page
+from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel
 from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket
 
 ENDPOINT: Final = "https://simulated"
@@ -110,7 +109,7 @@ def _request(fake_bucket: FakeBucket, method: str, given: Fields) -> Request:
 
 def _answer(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
     key, upload = given.get("Key", ""), given.get("UploadId", "")
-    condition = Condition(given.get("IfMatch", "").strip('"') or None, given.get("IfNoneMatch") == "*")
+    condition = ArchiveCondition(given.get("IfMatch", "").strip('"') or None, given.get("IfNoneMatch") == "*")
     response: Fields = {}
     match operation:
         case "put_object":
@@ -148,18 +147,18 @@ def _body(given: Fields) -> bytes:
     return body
 
 
-def _label(given: Fields) -> Label:
+def _label(given: Fields) -> ObjectLabel:
     headers = {name: given[field] for field, name in _HEADERS.items() if field in given}
     if "Expires" in given:
         headers["expires"] = format_datetime(given["Expires"], usegmt=True)
-    return Label(given.get("ContentType", "binary/octet-stream"), given.get("Metadata", {}), headers)
+    return ObjectLabel(given.get("ContentType", "binary/octet-stream"), given.get("Metadata", {}), headers)
 
 
 def _etag(etag: str) -> Fields:
     return {"ETag": f'"{etag}"'}
 
 
-def _described(about: Archived) -> Fields:
+def _described(about: ArchivedObject) -> Fields:
     headers = {**_HEADERS, "ExpiresString": "expires"}
     return {
         **_etag(about.etag),
@@ -171,7 +170,7 @@ def _described(about: Archived) -> Fields:
     }
 
 
-def _range(about: Archived, piece: bytes, first: int) -> Fields:
+def _range(about: ArchivedObject, piece: bytes, first: int) -> Fields:
     return {
         **_described(about),
         "Body": StreamingBody(io.BytesIO(piece), len(piece)),
@@ -180,7 +179,7 @@ def _range(about: Archived, piece: bytes, first: int) -> Fields:
     }
 
 
-def _listed(page: Page) -> Fields:
+def _listed(page: ArchivePage) -> Fields:
     contents = [
         {"Key": each.key, "Size": each.size_bytes, "LastModified": _moment(each.modified_at_ms), **_etag(each.etag)}
         for each in page.objects

@@ -18,8 +18,8 @@ from impl.cluster.secret import Secret
 from impl.config.cluster import NodeSettings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
-from impl.storage.engines import ENGINES, Opening, open_engine
-from impl.storage.memory import Budget
+from impl.storage.engines import ENGINES, EngineOptions, open_engine
+from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
@@ -207,7 +207,9 @@ class SimCluster:
         """What opens the engine of each disk of a node, unless it leaves nothing there."""
         disk, name = self._disks[node.node_id], self._settings.storage.engine
         durable = node.disks if ENGINES[name].is_durable else ()
-        return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in durable]
+        return [
+            partial(open_engine, name, each.path, EngineOptions(disk.at(each.path), MemoryQuota(0))) for each in durable
+        ]
 
     def numbered_disks(self, node: str) -> dict[int, SimDisk]:
         """The disks of a node, by the numbers that the node gives them."""

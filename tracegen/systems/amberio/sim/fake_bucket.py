@@ -5,8 +5,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from impl.archive.bucket import Condition, Label
-from impl.archive.interface import Archived, Listed, Page
+from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
 from impl.model import PART_BYTES
 from tracegen.backends.archive.interface import Change
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
@@ -23,7 +22,7 @@ class Failure(Exception):
 
 
 class _Upload:
-    def __init__(self, key: str, label: Label) -> None:
+    def __init__(self, key: str, label: ObjectLabel) -> None:
         self.key = key
         self.label = label
         self.parts: dict[int, tuple[str, bytes]] = {}  # etag, bytes
@@ -35,7 +34,7 @@ class FakeBucket:
     def __init__(self, now_s: Callable[[], float]) -> None:
         self.changes: list[Change] = []
         self.digests: set[str] = set()
-        self.objects: dict[str, tuple[Archived, bytes]] = {}
+        self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
         self.uploads: dict[str, _Upload] = {}
         self._keys: list[str] = []
         self._uploads_made = 0
@@ -43,35 +42,35 @@ class FakeBucket:
         self.sent_at_s = 0.0
         """When the current request was sent."""
 
-    def put_object(self, key: str, body: bytes, label: Label, condition: Condition) -> str:
+    def put_object(self, key: str, body: bytes, label: ObjectLabel, condition: ArchiveCondition) -> str:
         return self._store(key, body, hashlib.md5(body, usedforsecurity=False).hexdigest(), label, condition)
 
-    def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+    def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         about, content = self._of(key)
         if if_match is not None:
-            self._check(key, Condition(if_match))
+            self._check(key, ArchiveCondition(if_match))
         if start >= len(content):
             raise Failure(416, "InvalidRange")
         return about, content[start:stop]
 
-    def head_object(self, key: str) -> Archived:
+    def head_object(self, key: str) -> ArchivedObject:
         return self._of(key)[0]
 
     def delete_object(self, key: str, if_match: str | None) -> None:
-        self._check_write(key, Condition(if_match), None)
+        self._check_write(key, ArchiveCondition(if_match), None)
         if self.objects.pop(key, None) is not None:
             self._keys.remove(key)
-            self._log_change(key, None, Condition(if_match), None)
+            self._log_change(key, None, ArchiveCondition(if_match), None)
 
-    def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
+    def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         # code points sort as their UTF-8 bytes do
         begin = bisect_left(self._keys, prefix) if after is None or after < prefix else bisect_right(self._keys, after)
         keys = [key for key in self._keys[begin : begin + limit + 1] if key.startswith(prefix)]
         found = (self.objects[key][0] for key in keys[:limit])
-        listed = tuple(Listed(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
-        return Page(listed, keys[limit - 1] if len(keys) > limit else None)
+        listed = tuple(ArchiveEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
+        return ArchivePage(listed, keys[limit - 1] if len(keys) > limit else None)
 
-    def create_upload(self, key: str, label: Label) -> str:
+    def create_upload(self, key: str, label: ObjectLabel) -> str:
         self._uploads_made += 1
         self.uploads[f"upload-{self._uploads_made}"] = _Upload(key, label)
         return f"upload-{self._uploads_made}"
@@ -81,7 +80,7 @@ class FakeBucket:
         self._upload(upload).parts[number] = (etag, body)
         return etag
 
-    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: Condition) -> str:
+    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: ArchiveCondition) -> str:
         """`parts` has the number and the etag of each."""
         begun = self._upload(upload)
         bodies = []
@@ -99,19 +98,19 @@ class FakeBucket:
         self._upload(upload)
         del self.uploads[upload]
 
-    def _store(self, key: str, content: bytes, etag: str, label: Label, condition: Condition) -> str:
+    def _store(self, key: str, content: bytes, etag: str, label: ObjectLabel, condition: ArchiveCondition) -> str:
         self._check_write(key, condition, label)
         if key not in self.objects:
             insort(self._keys, key)
         now_ms = EPOCH_MS + int(self._now_s() * 1000)
         metadata, headers = dict(label.metadata), dict(label.headers)
-        about = Archived(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
+        about = ArchivedObject(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
         self.objects[key] = (about, content)
         self._log_change(key, etag, condition, label)
         self.digests.update(sha256_of(content[at : at + PART_BYTES]) for at in range(0, len(content), PART_BYTES))
         return etag
 
-    def _check_write(self, key: str, condition: Condition, label: Label | None) -> None:
+    def _check_write(self, key: str, condition: ArchiveCondition, label: ObjectLabel | None) -> None:
         try:
             self._check(key, condition)
         except Failure:
@@ -119,7 +118,12 @@ class FakeBucket:
             raise
 
     def _log_change(
-        self, key: str, etag: str | None, condition: Condition, label: Label | None, is_refused: bool = False
+        self,
+        key: str,
+        etag: str | None,
+        condition: ArchiveCondition,
+        label: ObjectLabel | None,
+        is_refused: bool = False,
     ) -> None:
         """Log that a write arrived; one without a label is a deletion."""
         metadata = {} if label is None else label.metadata
@@ -138,7 +142,7 @@ class FakeBucket:
             )
         )
 
-    def _of(self, key: str) -> tuple[Archived, bytes]:
+    def _of(self, key: str) -> tuple[ArchivedObject, bytes]:
         if key not in self.objects:
             raise Failure(404, "NoSuchKey")
         return self.objects[key]
@@ -148,7 +152,7 @@ class FakeBucket:
             raise Failure(404, "NoSuchUpload")
         return self.uploads[upload]
 
-    def _check(self, key: str, condition: Condition) -> None:
+    def _check(self, key: str, condition: ArchiveCondition) -> None:
         is_another = condition.if_match is not None and self._of(key)[0].etag != condition.if_match
         if is_another or (condition.if_absent and key in self.objects):
             raise Failure(412, "PreconditionFailed")

@@ -19,7 +19,7 @@ from impl.storage.digests import slot_digests
 from impl.storage.disks import DataDisk
 from impl.storage.engine import INCARNATION, CorruptRows, Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
-from impl.storage.memory import ENTRY_BYTES, Budget
+from impl.storage.memory import ENTRY_BYTES, MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.uses import Part
 
@@ -160,7 +160,7 @@ class Inside:
             yield from (f"the floor of slot {slot} on disk {disk.number}" for slot in foreign)
             budget = disk.reserve._space if disk.reserve else None
             least_bytes = len(self.rows) * ENTRY_BYTES
-            if isinstance(budget, Budget) and budget._used_bytes - budget._reserved_bytes < least_bytes:
+            if isinstance(budget, MemoryQuota) and budget._used_bytes - budget._reserved_bytes < least_bytes:
                 yield "more in memory than its budget has counted"
 
     def beyond_bounds(self) -> Iterator[str]:

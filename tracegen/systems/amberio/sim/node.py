@@ -15,10 +15,9 @@ from impl.access.credentials import KeyRing
 from impl.api.http.frontend import Frontend
 from impl.api.http.router import Router
 from impl.api.monitoring.metrics import HttpMetrics
-from impl.archive.bucket import Bucket
-from impl.archive.interface import Archive
+from impl.archive.interface import Archive, ArchiveBucket
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits as ArchiveLimits
+from impl.archive.retries import ArchiveLimits
 from impl.background import BackgroundTask, Job
 from impl.cluster.registry.agreement import Agreed
 from impl.cluster.registry.embedded import Cluster as ClusterTable
@@ -129,7 +128,7 @@ class SimNode:
         self.delivery_client: DeliveryClient = _NoTargets()
         self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
-        self.directory: Callable[[str, bool], Bucket] | None = None
+        self.directory: Callable[[str, bool], ArchiveBucket] | None = None
         """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
         self.is_guarded = False
         """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""

@@ -11,7 +11,7 @@ from typing import Final, cast
 import msgspec
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.archive.retries import Limits as ArchiveLimits
+from impl.archive.retries import ArchiveLimits
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted

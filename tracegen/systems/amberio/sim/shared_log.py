@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.file import Contents, FileLog
-from impl.logtier.log.interface import Fetched, Marks, Proposal
+from impl.logtier.log.file import FileLog, LogContents
+from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
@@ -31,7 +31,7 @@ class SharedLog:
         self.cut_off: set[str] = set()
         self.loss = 0.0
         self.on_append: Callable[[int, bytes], None] = lambda seq, payload: None
-        self.on_trim: Callable[[Marks], None] = lambda marks: None
+        self.on_trim: Callable[[LogWatermarks], None] = lambda marks: None
         self._loop = loop
         self._rng = rng
         self._files = MemoryFiles()
@@ -45,7 +45,7 @@ class SharedLog:
         task.add_done_callback(lambda done: done.cancelled() or done.exception())
         return task
 
-    async def marks(self) -> Marks:
+    async def marks(self) -> LogWatermarks:
         return (await self.outside(self.log.fetch(0, 0))).marks
 
     def cut_power(self) -> int:
@@ -55,7 +55,7 @@ class SharedLog:
         """
         old, self._files = self._files, self._files.after_power_cut(self._rng)
         self.log, old.is_full = FileLog(self._files, SimClock(self._loop), SEGMENT_BYTES), True
-        return Contents(self._files, SEGMENT_BYTES).marks.last
+        return LogContents(self._files, SEGMENT_BYTES).marks.last
 
     async def ask(self, node: str, call: Callable[[FileLog], Awaitable[T]]) -> T:
         """A request outlives its sender, and may arrive after that has given up."""
@@ -85,7 +85,7 @@ class Link:
         self._shared = shared
         self._node = node
 
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
+    async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         async def call(log: FileLog) -> list[int]:
             seqs = await log.append(proposals, bytes_max)
             for seq, proposal in zip(seqs, proposals, strict=True):
@@ -94,7 +94,7 @@ class Link:
 
         return await self._ask(call)
 
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
+    async def fetch(self, after: int, bytes_max: int) -> FetchedEntries:
         return await self._ask(lambda log: log.fetch(after, min(bytes_max, FETCH_BYTES_MAX)))
 
     async def wait(self, after: int, timeout_s: float) -> None:
@@ -103,10 +103,10 @@ class Link:
     async def elect(self, candidate: str, lease_s: float) -> int:
         return await self._ask(lambda log: log.elect(candidate, lease_s))
 
-    async def release(self, seq: int) -> Marks:
+    async def release(self, seq: int) -> LogWatermarks:
         return await self._ask(lambda log: log.release(seq))
 
-    async def trim(self, seq: int) -> Marks:
+    async def trim(self, seq: int) -> LogWatermarks:
         marks = await self._ask(lambda log: log.trim(seq))
         self._shared.on_trim(await self._shared.marks())
         return marks

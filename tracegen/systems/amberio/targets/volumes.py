@@ -21,10 +21,10 @@ from checker.history.blocks import BlockRequest, find_anomalies
 from checker.verdict import HISTORY, Check, Verdict, run_check
 from impl.config.apis import VolumeSettings
 from impl.errors import AmberioError, ChecksumMismatch
-from impl.services.volumes.disk import Disk
-from impl.services.volumes.log.objects import Layout
-from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.disk import VolumeDevice
+from impl.services.volumes.log.objects import VolumeLayout
 from impl.services.volumes.service import VolumeService
+from impl.trace import SharedTrace
 from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError
 from tracegen.core.fault_spec import ARCHIVE_NEMESES
@@ -121,7 +121,7 @@ class _Run:
         """The whole run."""
         cluster, pick = self._cluster, self._rng.choice
         await cluster.start()
-        layout = Layout(
+        layout = VolumeLayout(
             pick((3, 8, 32)), pick((0, 9000, 10**5)), pick((20_480, 10**6)), pick((7, 20)) * BLOCK_BYTES, 3, 1
         )
         await self._insist(lambda service: service.operations.create(NAME, BLOCKS * BLOCK_BYTES, layout))
@@ -181,7 +181,7 @@ class _Run:
         if (inside := node.inside()) is None:
             raise DeviceError(f"{node.name} is stopping")
         if node.owner not in self._services:
-            trace = Trace(self.events.append, node.name)
+            trace = SharedTrace(self.events.append, node.name)
             service = VolumeService(inside.running.node, self._settings, node.clock, SimRandom(self._rng), trace)
             self._services[node.owner] = service
             for task in service.tasks:
@@ -245,7 +245,7 @@ async def _read(service: VolumeService, name: str) -> bytes:
         return await disk.read(0, disk.size_bytes)
 
 
-async def _execute(disk: Disk, request: BlockRequest, content: bytes) -> bytes:
+async def _execute(disk: VolumeDevice, request: BlockRequest, content: bytes) -> bytes:
     start, length = span_of(request)
     match request.kind:
         case "read":

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from impl.archive.bucket import ALWAYS, Label
+from impl.archive.interface import ALWAYS, ObjectLabel
 from impl.errors import ArchiveError
 from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
 from tracegen.backends.archive.interface import WayFaults
@@ -34,7 +34,7 @@ from tracegen.systems.amberio.tests.stub import STUB
 pytestmark = pytest.mark.gate
 
 NODES = ("n1", "n2")
-LABEL = Label("text/plain", {"amberio-generation": "1"})
+LABEL = ObjectLabel("text/plain", {"amberio-generation": "1"})
 SHAPE = ArchiveShape("s3", "write_back")
 Put = Callable[[str, str], Coroutine[Any, Any, None]]
 """Writes a key from a node, and ignores errors."""

@@ -28,7 +28,7 @@ from impl.model import (
     slot_of,
 )
 from impl.protocol.placement import Table
-from impl.storage.engine import Engine, Scan
+from impl.storage.engine import DiskScan, Engine
 from impl.storage.queries import check_page
 from tracegen.backends.sim.vfs import SimDisk, is_intact
 from tracegen.systems.amberio.forgetting import forgotten
@@ -190,7 +190,7 @@ def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
     for open_engine in engines:
         with closing(open_engine()) as engine:
             # a corrupt row that no node has noticed yet is a lost register
-            rows, _ = engine.scan(Scan("", None, PATHS_MAX, True, True, True, HEADS_BYTES_MAX, may_skip=True))
+            rows, _ = engine.scan(DiskScan("", None, PATHS_MAX, True, True, True, HEADS_BYTES_MAX, may_skip=True))
         assert not rows.has_more, "there are more paths than an audit looks at"
         heads |= {path: (each.accepted, each.head) for path, each in rows.registers if each.head is not None}
     return heads

@@ -14,8 +14,8 @@ from impl.model import NO_BALLOT, Ballot, Head, Register, slot_of
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.engines import Opening, open_engine
-from impl.storage.memory import Budget
+from impl.storage.engines import EngineOptions, open_engine
+from impl.storage.memory import MemoryQuota
 from impl.storage.steps import Decide
 from impl.storage.store import Store
 from impl.trace import NoTrace
@@ -38,7 +38,7 @@ class Contents:
 @asynccontextmanager
 async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterator[Store]:
     """The store in this directory. Raises AmberioError."""
-    engine = open_engine("sqlite", directory, Opening(RealDisk(), Budget(0)))
+    engine = open_engine("sqlite", directory, EngineOptions(RealDisk(), MemoryQuota(0)))
     options = StoreOptions(
         "n1", CACHE_BYTES, is_tiered=lambda path: path.startswith(TIERED), is_only_copy=lambda: is_only_copy
     )

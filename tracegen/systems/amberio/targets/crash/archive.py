@@ -12,7 +12,7 @@ from typing import Final
 from impl.archive.directory import open_directory
 from impl.archive.interface import Archive, Fetched
 from impl.archive.names import place
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.environment import RealClock, RealRandom, make_directory_durably
 from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
 from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
@@ -21,7 +21,7 @@ KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-
 """The last three share a name that is too long for one directory, and sort on both sides of the slash."""
 NESTED: Final = "in/a-directory"
 """Its directory is made, removed with it, and made again."""
-LIMITS: Final = Limits(part_bytes=100, attempts_max=1)
+LIMITS: Final = ArchiveLimits(part_bytes=100, attempts_max=1)
 SIZES: Final = (3, 100, 150)
 WRITES: Final = 3
 _PART: Final = re.compile(r".*=b\.(\w+)")

@@ -9,7 +9,7 @@ import apsw
 from impl.cluster.registry.file import DirectoryFile
 from impl.errors import AmberioError, NeverWritten
 from impl.model import Register, slot_of
-from impl.storage.layout import Layout
+from impl.storage.layout import DiskLayout
 from impl.storage.sqlite import migrate
 from tracegen.systems.amberio.targets.crash.archive import faults_after_crash
 from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
@@ -79,7 +79,7 @@ async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | Amberio
 
 def _backup_fault(directory: Path, witness: Witness) -> str | None:
     """A migrated database must have an intact backup of its former content beside it."""
-    database = Layout(directory).database
+    database = DiskLayout(directory).database
     if not witness.old_rows:
         return None
     try:

@@ -13,11 +13,11 @@ from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
-from impl.logtier.log.file import Contents
-from impl.logtier.log.interface import BLIND, Proposal
-from impl.storage.log.engine import Engine, Row, erase
-from impl.storage.log.files import Corrupt, Files
-from impl.storage.log.pager import Image, Layout, Pager, Record
+from impl.logtier.log.file import LogContents
+from impl.logtier.log.interface import BLIND, AppendRequest
+from impl.storage.log.engine import HotEngine, LogRow, erase
+from impl.storage.log.files import Corrupt, LogFiles
+from impl.storage.log.pager import Image, PageLayout, Pager, Record
 from tracegen.systems.amberio.sim.crash_states import crashes
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
@@ -29,13 +29,13 @@ KEYS: Final = ("a", "ab", "c" * 40)
 VALUE_BYTES: Final = (0, 90, 960, 1500)
 FLIPS: Final = 60
 HEADERS_BYTES: Final = 32
-_LAYOUT: Final = Layout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
+_LAYOUT: Final = PageLayout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
 FAILURES: Final = (Corrupt, AssertionError, OSError, ValueError)
 
-Recover = Callable[[Files], object]
+Recover = Callable[[LogFiles], object]
 
 
-class Witnessed(Files, Protocol):
+class Witnessed(LogFiles, Protocol):
     """Files that a workload tells which of its steps is durable."""
 
     def answer(self, count: int) -> None: ...
@@ -148,7 +148,7 @@ def _pager_works(files: Witnessed, rng: random.Random) -> list[object]:
     return expected
 
 
-def _pager_holds(files: Files) -> object:
+def _pager_holds(files: LogFiles) -> object:
     pager = Pager(files, _LAYOUT)
     half = pager.pool.content_bytes // 2
     try:
@@ -161,8 +161,8 @@ class _Heap:
     """What an engine must hold: `rows` are all that were applied, and `kept` the versions in its heap, in order."""
 
     def __init__(self) -> None:
-        self.rows: list[Row] = []
-        self.kept: list[Row] = []
+        self.rows: list[LogRow] = []
+        self.kept: list[LogRow] = []
         self.purged = 0
 
     def purge(self, archived: int) -> None:
@@ -185,14 +185,14 @@ def _stays(key: str) -> bool:
 
 def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> list[object]:
     """Applies, purges and takes back entries that span pages; in some runs each commit is synced."""
-    layout = Layout(1024, 2, 3072, 3000, syncs_commits=rng.random() < 0.5)
-    engine, heap = Engine(files, layout), _Heap()
+    layout = PageLayout(1024, 2, 3072, 3000, syncs_commits=rng.random() < 0.5)
+    engine, heap = HotEngine(files, layout), _Heap()
     expected = [heap.held]
     for _ in range(steps):
         what = rng.choices(("apply", "purge", "keep", "checkpoint", "kill"), (6, 3, 2, 1, 1))[0]
         if what == "apply":
             seqs = range(len(heap.rows) + 1, len(heap.rows) + rng.randint(2, 4))
-            new = [Row(rng.choice(KEYS), seq, seq, rng.randbytes(rng.choice(VALUE_BYTES))) for seq in seqs]
+            new = [LogRow(rng.choice(KEYS), seq, seq, rng.randbytes(rng.choice(VALUE_BYTES))) for seq in seqs]
             heap.rows, heap.kept = heap.rows + new, heap.kept + new
             engine.apply(heap.rows)
         elif what == "purge":
@@ -203,7 +203,7 @@ def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> l
         elif what == "checkpoint":
             engine.pager.checkpoint()
         else:
-            engine = Engine(files, layout)
+            engine = HotEngine(files, layout)
         expected.append(heap.held)
         _check_engine(engine, files, heap)
         if layout.syncs_commits or what == "checkpoint":
@@ -211,7 +211,7 @@ def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> l
     return expected
 
 
-def _keep(engine: Engine, heap: _Heap, rng: random.Random) -> None:
+def _keep(engine: HotEngine, heap: _Heap, rng: random.Random) -> None:
     """Offer it the newest purged version of each key; sometimes as looked up before the last purge."""
     offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), rng.random() < 0.3
     taken = [row for row in offered if not is_stale and all(other.key != row.key for other in heap.kept)]
@@ -219,7 +219,7 @@ def _keep(engine: Engine, heap: _Heap, rng: random.Random) -> None:
     assert engine.keep(offered, heap.purged - is_stale) == taken, "it takes back what it lacks, unless that is stale"
 
 
-def _check_engine(engine: Engine, files: Files, heap: _Heap) -> None:
+def _check_engine(engine: HotEngine, files: LogFiles, heap: _Heap) -> None:
     assert _held_by(engine) == heap.held, "it holds what was applied and not purged"
     for key, at in product(KEYS, range(heap.purged, len(heap.rows) + 1)):
         newest = next((row for row in reversed(heap.kept) if row.key == key and row.seq <= at), None)
@@ -234,19 +234,19 @@ def _check_engine(engine: Engine, files: Files, heap: _Heap) -> None:
     assert page_files <= engine.state.size_bytes // file_bytes + 3, "the files of purged pages are deleted"
 
 
-def _held_by(engine: Engine) -> object:
+def _held_by(engine: HotEngine) -> object:
     purged, applied = engine.state.purged, engine.state.applied
     return purged, list(engine.entries(purged, applied)), list(engine.scan("", "", applied))
 
 
-def _engine_holds(files: Files) -> object:
-    return _held_by(Engine(files, _LAYOUT))
+def _engine_holds(files: LogFiles) -> object:
+    return _held_by(HotEngine(files, _LAYOUT))
 
 
 def _erasure_works(files: Witnessed, rng: random.Random) -> list[object]:
     """An engine that is being erased is what it was, or is found corrupt; afterwards it is empty for good."""
     expected = _engine_works(files, rng, STEPS // 3)
-    engine = Engine(files, _LAYOUT)
+    engine = HotEngine(files, _LAYOUT)
     for _ in range(3):
         engine.pager.checkpoint()
     assert engine.pager.wal.segments == 1, "checkpoints delete the WAL that is not needed"
@@ -256,7 +256,7 @@ def _erasure_works(files: Witnessed, rng: random.Random) -> list[object]:
     return [*expected, None, _Heap().held]
 
 
-def _erasure_leaves(files: Files) -> object:
+def _erasure_leaves(files: LogFiles) -> object:
     try:
         return _engine_holds(files)
     except Corrupt:
@@ -265,13 +265,13 @@ def _erasure_leaves(files: Files) -> object:
 
 def _log_works(files: Witnessed, rng: random.Random) -> list[object]:
     """Every call is durable when it returns."""
-    log, entries, lwm, trimmed, term = Contents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
+    log, entries, lwm, trimmed, term = LogContents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
     expected: list[object] = [(0, 0, 0, [])]
     for step in range(1, STEPS):
         what = rng.choices(("append", "release", "trim", "elect"), (4, 2, 2, 1))[0]
         if what == "append":
             new = [(step, rng.randbytes(rng.choice((10, 1200)))) for _ in range(rng.randint(1, 2))]
-            log.append([Proposal(token, 0, BLIND, payload) for token, payload in new], 10**9)
+            log.append([AppendRequest(token, 0, BLIND, payload) for token, payload in new], 10**9)
             entries += new
         elif what == "release":
             log.release(lwm := rng.randint(lwm, len(entries)))
@@ -285,8 +285,8 @@ def _log_works(files: Witnessed, rng: random.Random) -> list[object]:
     return expected
 
 
-def _log_holds(files: Files) -> object:
-    log = Contents(files, 2000)
+def _log_holds(files: LogFiles) -> object:
+    log = LogContents(files, 2000)
     return log.marks.lwm, log.marks.trimmed, log.marks.term, log.fetch(log.marks.trimmed, 10**9).entries
 
 

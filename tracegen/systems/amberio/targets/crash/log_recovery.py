@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from impl.storage.log.pager import Compensation, End, Layout, Pager, Record, Update
+from impl.storage.log.pager import Compensation, End, PageLayout, Pager, Record, Update
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 PAGES: Final = (1, 2, 3)
 STEPS: Final = 60
-_LAYOUT: Final = Layout(page_bytes=64, file_pages=2, segment_bytes=300)
+_LAYOUT: Final = PageLayout(page_bytes=64, file_pages=2, segment_bytes=300)
 
 
 @dataclass

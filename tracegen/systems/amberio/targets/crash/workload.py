@@ -21,9 +21,9 @@ from impl.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Re
 from impl.protocol.acceptor import Step, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.engines import Opening, open_engine
-from impl.storage.layout import Layout, Lock
-from impl.storage.memory import Budget
+from impl.storage.engines import EngineOptions, open_engine
+from impl.storage.layout import DirectoryLock, DiskLayout
+from impl.storage.memory import MemoryQuota
 from impl.storage.parts import PartStore
 from impl.storage.sqlite import migrate, pages
 from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
@@ -54,10 +54,10 @@ class NodeStorage:
 
     def __init__(self, directory: Path, engine: str) -> None:
         """Open the store, as `impl.node.startup.opening` does. Raises AmberioError."""
-        self._lock = Lock(directory)
+        self._lock = DirectoryLock(directory)
         try:
-            layout = Layout(directory)
-            opening = Opening(_ShortLogs(), Budget(0))
+            layout = DiskLayout(directory)
+            opening = EngineOptions(_ShortLogs(), MemoryQuota(0))
             options = StoreOptions("n1", CACHE_BYTES)
             self.store = Store([DataDisk(open_engine(engine, directory, opening), options)], options)
             if not self.store.records.is_initialised:
@@ -224,7 +224,7 @@ async def _all(steps: Iterable[Awaitable[None]]) -> None:
 def make_old(directory: Path, witness: Witness) -> None:
     """Create a database in the oldest format, with a register for each path, as a clean stop would have left it."""
     directory.mkdir()
-    connection = apsw.Connection(str(Layout(directory).database))
+    connection = apsw.Connection(str(DiskLayout(directory).database))
     connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
     connection.pragma("journal_mode", "wal")
     with connection:

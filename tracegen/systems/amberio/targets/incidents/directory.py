@@ -7,10 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from impl.archive.bucket import ALWAYS, Bucket, Label
 from impl.archive.directory import DirectoryBucket
-from impl.archive.interface import Archived
-from impl.archive.tree import Tree
+from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
+from impl.archive.tree import ArchiveTree
 from impl.environment import RealDisk
 from tracegen.backends.archive.interface import Existing
 from tracegen.backends.sim.loop import SimLoop
@@ -28,13 +27,13 @@ class Directory:
         self.root = root
         self._clock = SimClock(loop)
         self._random = SimRandom(random.Random(f"{seed}/directory"))
-        self._trees: dict[str, Tree] = {}
+        self._trees: dict[str, ArchiveTree] = {}
 
-    def access(self, name: str, was_there: bool) -> Bucket:
+    def access(self, name: str, was_there: bool) -> ArchiveBucket:
         """The archive for a new process of this node. The locks of its last one have ended with that."""
         if name in self._trees:
             self._trees[name].close()
-        self._trees[name] = Tree(self.root, RealDisk(), self._random, was_there)
+        self._trees[name] = ArchiveTree(self.root, RealDisk(), self._random, was_there)
         return DirectoryBucket(self._trees[name], ThreadPoolExecutor(1), self._clock)
 
     async def hold(self, existing: Sequence[Existing]) -> None:
@@ -42,9 +41,9 @@ class Directory:
         bucket = self.access(HARNESS, was_there=False)
         for each in existing:
             digest = hashlib.sha256(each.body).hexdigest()
-            await bucket.put_object(each.key, each.body, digest, Label(each.content_type, {}), ALWAYS)
+            await bucket.put_object(each.key, each.body, digest, ObjectLabel(each.content_type, {}), ALWAYS)
 
-    def objects(self) -> dict[str, tuple[Archived, bytes]]:
+    def objects(self) -> dict[str, tuple[ArchivedObject, bytes]]:
         """All objects by key."""
         tree = self._trees[HARNESS]
         pages = [tree.page("", None, PAGE)]

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.archive.interface import Archived
+from impl.archive.interface import ArchivedObject
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
@@ -226,7 +226,7 @@ class Site:
         assert self.cluster.archive is not None, "this incident has no archive"
         return self.cluster.archive
 
-    def archived(self) -> dict[str, tuple[Archived, bytes]]:
+    def archived(self) -> dict[str, tuple[ArchivedObject, bytes]]:
         """The objects in the archive, by path."""
         return {key.removeprefix(KEY_PREFIX): each for key, each in (self.directory or self.archive).objects().items()}
 

@@ -4,9 +4,9 @@ from collections.abc import Collection
 
 import msgspec
 
-from impl.logtier.applier import Entry
-from impl.logtier.cold.manifest import Manifest
-from impl.logtier.log.interface import BLIND, Marks
+from impl.logtier.applier import LogEntry
+from impl.logtier.cold.manifest import LogManifest
+from impl.logtier.log.interface import BLIND, LogWatermarks
 from impl.model import Head
 
 
@@ -16,7 +16,7 @@ class Truth:
     def __init__(self) -> None:
         self.problems: list[str] = []
         self.last = self.answered = self.trimmed_by_hand = 0
-        self.manifest = Manifest()
+        self.manifest = LogManifest()
         self._history: dict[str, list[tuple[int, Head]]] = {}
 
     def require(self, holds: bool, otherwise: str) -> None:
@@ -27,7 +27,7 @@ class Truth:
         """The log holds this entry, which may be known already."""
         if seq <= self.last:
             return
-        self.last, entry = seq, msgspec.msgpack.decode(payload, type=Entry)
+        self.last, entry = seq, msgspec.msgpack.decode(payload, type=LogEntry)
         if entry.read_at != BLIND:
             head, history = msgspec.msgpack.decode(entry.value, type=Head), self._history.setdefault(entry.key, [])
             before, found = history[-1] if history else (0, None)
@@ -43,14 +43,14 @@ class Truth:
     def has(self, write_id: str) -> bool:
         return any(head.last_write_id == write_id for history in self._history.values() for _, head in history)
 
-    def check_marks(self, marks: Marks) -> None:
+    def check_marks(self, marks: LogWatermarks) -> None:
         hwm = self.manifest.hwm
         self.require(hwm <= marks.lwm, f"the HWM {hwm} is above the LWM {marks.lwm}")
         self.require(
             marks.trimmed <= max(hwm, self.trimmed_by_hand), f"trimmed to {marks.trimmed}, above the HWM {hwm}"
         )
 
-    def check_archive(self, manifest: Manifest, stored: Collection[str]) -> None:
+    def check_archive(self, manifest: LogManifest, stored: Collection[str]) -> None:
         """The archive has changed."""
         before, self.manifest = self.manifest, manifest
         if manifest != before:

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import Final
 
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.cluster.clocks import Clocks
 from impl.config.tiers import LogSettings, WalSettings
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.service import LogService
-from impl.logtier.tier import Sizes, Surroundings
-from impl.logtier.trace import Trace
+from impl.logtier.tier import LogEnvironment, LogSizes
+from impl.trace import SharedTrace
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.systems.amberio.sim.archive import Faults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
@@ -61,21 +61,21 @@ class World:
             pool_bytes=pick((2048, 10**5)),
             wal=WalSettings(pick(("none", "fsync")), pick((2000, 20_000))),
         )
-        self._sizes = Sizes(1024, 2, pick((300, 4000)), pick((0, 10**5)), pick((1000, 10**5)), part_bytes=400)
+        self._sizes = LogSizes(1024, 2, pick((300, 4000)), pick((0, 10**5)), pick((1000, 10**5)), part_bytes=400)
         loop.latency = lambda owner: 0.0 if owner is None else 0.02 * rng.random() ** 6
 
     def start(self, name: str) -> None:
         archive = RemoteArchive(
-            self.bucket.access(name), Limits(attempt_s=2, pause_max_s=2), self._clock, self._random()
+            self.bucket.access(name), ArchiveLimits(attempt_s=2, pause_max_s=2), self._clock, self._random()
         )
-        around = Surroundings(
+        around = LogEnvironment(
             Link(self.shared, name),
             archive,
             "",
             self._disks[name],
             self._clock,
             self._random(),
-            Trace(self.events.append, name),
+            SharedTrace(self.events.append, name),
             self._sizes,
         )
         owner, service = self.nodes[name] = (
@@ -101,7 +101,7 @@ class World:
 
     async def release(self, seq: int) -> None:
         """Raise the LWM as an orchestrator would, to an entry that a node has applied."""
-        Trace(self.events.append, NODES[0]).emit("Release", seq=seq)
+        SharedTrace(self.events.append, NODES[0]).emit("Release", seq=seq)
         await self.shared.outside(self.shared.log.release(seq))
 
     # -- faults of nodes, one at a time

@@ -12,7 +12,7 @@ from impl.errors import AmberioError, DiskFailed, NotReady
 from impl.model import Register
 from impl.storage.digests import digest_of
 from impl.storage.listing import deletion_of
-from impl.storage.memory import ENTRY_BYTES, Memory, MemoryDisk
+from impl.storage.memory import ENTRY_BYTES, MemoryDisk, MemoryEngine
 from impl.storage.sqlite.database import WAL_PAGES_MAX
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
@@ -113,7 +113,7 @@ def _audit_memory(process: Process) -> None:
     if not isinstance(process.bodies, MemoryDisk):
         return
     sizes = [len(content) for files in process.bodies._directories.values() for content in files.values()]
-    for backend in (cast(Memory, each.engine)._backend for each in process.each.values()):
+    for backend in (cast(MemoryEngine, each.engine)._backend for each in process.each.values()):
         sizes += [len(key) + len(backend.get(key) or b"") for key in backend.all_keys()]
     counted_bytes = process.budget.total_bytes() - process.budget.free_bytes() - process.budget._reserved_bytes
     process.model.expect_equal("the bytes in memory", counted_bytes, sum(sizes) + ENTRY_BYTES * len(sizes))

@@ -9,11 +9,11 @@ from typing import Final
 
 from impl.errors import ConfigError, Damaged
 from impl.storage.engine import Loaded
-from impl.storage.engines import Opening, move_aside, open_engine
+from impl.storage.engines import EngineOptions, move_aside, open_engine
 from impl.storage.files import name_of
 from impl.storage.keyvalue.records import REGISTERS
 from impl.storage.layout import DATABASE
-from impl.storage.memory import Budget
+from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 from tracegen.systems.amberio.sim.corruption import flipped, page_of
 from tracegen.systems.amberio.targets.store.machine import Machine, Process, Setup
@@ -73,7 +73,7 @@ def try_wrong_disks(machine: Machine, model: Model, rng: random.Random) -> None:
     """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
     what, setup = rng.choice(list(_wrong_setups(machine)))
     with suppress(ConfigError), ExitStack() as undo:
-        machine.join(setup, machine.open(setup, Budget(0), undo))
+        machine.join(setup, machine.open(setup, MemoryQuota(0), undo))
         model.found.append(f"the store starts with {what}")
     model.counts["wrong configurations"] += 1
 
@@ -104,7 +104,7 @@ def try_damaged_table(machine: Machine, model: Model, rng: random.Random) -> Non
         page = page_of(engine.connection, table)
     disk.rot_page(engine.place, page)
     with suppress(Damaged), ExitStack() as undo:
-        machine.open(setup, Budget(0), undo)
+        machine.open(setup, MemoryQuota(0), undo)
         model.found.append(f"the store opens, though its table {table} has rotted")
     _quarantined(machine, model, setup)
 
@@ -115,7 +115,7 @@ def _quarantined(machine: Machine, model: Model, setup: Setup) -> None:
     kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
     model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
     with ExitStack() as undo:
-        is_empty = not machine.open(setup, Budget(0), undo)[directory].label.is_used
+        is_empty = not machine.open(setup, MemoryQuota(0), undo)[directory].label.is_used
         model.expect(is_empty, "a disk is not empty after its data was set aside")
     model.counts["damaged disks"] += 1
 
@@ -148,7 +148,7 @@ def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, byte
 
 
 def _contents(machine: Machine, directory: Path) -> dict[str, object]:
-    with closing(open_engine("files", directory, Opening(machine.disks[directory], Budget(0)))) as engine:
+    with closing(open_engine("files", directory, EngineOptions(machine.disks[directory], MemoryQuota(0)))) as engine:
         rows = engine.page("", len(PATHS), with_bodies=True)
         registers = {row.path: row.register if isinstance(row, Loaded) else None for row in rows}
         return {"its state": engine.state(), "its events": engine.events(), **registers}

@@ -13,10 +13,10 @@ from impl.environment import Disk
 from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Batch, DiskState, Engine
-from impl.storage.engines import Opening, open_engine
-from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.engines import EngineOptions, open_engine
+from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.records import FIRST, next_incarnation
-from impl.storage.reserve import Reserve, Room
+from impl.storage.reserve import FreeSpace, Reserve
 from impl.storage.store import Store
 from impl.storage.watermarks import first_watermark
 from tracegen.backends.sim.vfs import SimDisk
@@ -53,8 +53,8 @@ class Process:
     each: dict[Path, DataDisk]
     directories: Sequence[Path]
     trace: Trace
-    room: Room
-    budget: Budget
+    room: FreeSpace
+    budget: MemoryQuota
     bodies: Disk
     model: Model
     may_shed: bool
@@ -142,12 +142,12 @@ class Machine:
         self.setup = Setup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
 
     def open(
-        self, setup: Setup, budget: Budget, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
+        self, setup: Setup, budget: MemoryQuota, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
     ) -> dict[Path, DataDisk]:
         """Open each disk; `undo` abandons them. Raises AmberioError."""
         each = {}
         for directory, weight in setup.weights.items():
-            engine = open_engine(setup.engine, directory, Opening(self.disks[directory], budget))
+            engine = open_engine(setup.engine, directory, EngineOptions(self.disks[directory], budget))
             each[directory] = DataDisk(engine, self._options(setup), weight, reserves.get(directory))
             undo.callback(each[directory].abandon)
         return each
@@ -167,7 +167,7 @@ class Machine:
     def restore(self) -> None:
         """Declare the disks restored, as `--restored` does."""
         with ExitStack() as undo:
-            store = self.join(self.setup, self.open(self.setup, Budget(0), undo))
+            store = self.join(self.setup, self.open(self.setup, MemoryQuota(0), undo))
             self._disk_generation = self._restored = store.records.disk_generation + 1
             store.records.record_restore(self._disk_generation)
             self._model.expect(
@@ -181,7 +181,7 @@ class Machine:
 
     async def start(self, commits_max: int | None = None) -> Process:
         """Raises AmberioError; Killed if the start needs more commits than this."""
-        budget, is_durable = Budget(MEMORY_BYTES), self.setup.engine != "memory"
+        budget, is_durable = MemoryQuota(MEMORY_BYTES), self.setup.engine != "memory"
         if not is_durable and self._slots:
             self._empty = set(self._slots)
             self._model.lose(*self._slots.popitem())
@@ -199,7 +199,7 @@ class Machine:
             store.start(asyncio.get_running_loop(), trace)
             undo.pop_all()
         self._check_start(store, directories)
-        room = Room({each[directory].number: reserve for directory, reserve in reserves.items()})
+        room = FreeSpace({each[directory].number: reserve for directory, reserve in reserves.items()})
         await room.look()
         disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)

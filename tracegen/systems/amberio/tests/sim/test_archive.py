@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from impl.archive.remote import RemoteArchive
-from impl.archive.retries import Limits
+from impl.archive.retries import ArchiveLimits
 from impl.errors import (
     ArchiveCorrupted,
     ArchiveError,
@@ -24,7 +24,7 @@ from tracegen.systems.amberio.sim.archive import Faults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 Result = TypeVar("Result")
-LIMITS = Limits(
+LIMITS = ArchiveLimits(
     part_bytes=100, attempt_s=5, failures_max=5, pause_s=1, pause_max_s=10, in_flight_max=4, waiting_max=100
 )
 ONCE = replace(LIMITS, attempts_max=1, failures_max=1_000_000)
@@ -40,7 +40,7 @@ class World:
         self.bucket = SimBucket(self.loop, random.Random(f"{seed}/archive"))
         self._seed = seed
 
-    def archive(self, node: str = "n1", limits: Limits = LIMITS) -> RemoteArchive:
+    def archive(self, node: str = "n1", limits: ArchiveLimits = LIMITS) -> RemoteArchive:
         draw = random.Random(f"{self._seed}/{node}")
         return RemoteArchive(self.bucket.access(node), limits, SimClock(self.loop), SimRandom(draw))
 

@@ -14,7 +14,7 @@ from impl.errors import ConfigError, DiskFull
 from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register
 from impl.storage import listing
 from impl.storage.sqlite import database, migrate
-from impl.storage.tests.old import OLD, make_old, old_registers, old_row, old_rows
+from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_row, old_rows
 from impl.storage.tests.power import PoweredDisk, Trouble
 from impl.storage.tests.rig import scan_of, view_of
 

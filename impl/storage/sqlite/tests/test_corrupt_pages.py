@@ -18,8 +18,8 @@ from impl.model import Ballot, Register
 from impl.storage import registers as registers_module
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
+from impl.storage.sqlite.tests.old import make_old, old_row
 from impl.storage.store import Store
-from impl.storage.tests.old import make_old, old_row
 from impl.storage.tests.rig import accepting, head, only_disk, opened, preparing, view_of
 
 NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
@@ -141,7 +141,7 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     torn, check_file = with_corrupt(kept, tmp_path / "torn", "registers"), pages.check_file
     looks: list[bool] = []
 
-    def beside_a_writer(file: Path, *asked: Any) -> pages.Checked:
+    def beside_a_writer(file: Path, *asked: Any) -> pages.PageCheck:
         is_torn = not threading.current_thread().name.startswith("registers-writer")
         found = check_file(torn if is_torn else file, *asked)
         looks.append(found[1])

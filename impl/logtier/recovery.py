@@ -1,24 +1,35 @@
-"""The restore drill: reads the archive as a restore would, and proves that it and the log together lack nothing."""
+"""Disaster recovery of the log tier.
 
+The restore drill reads the archive as a restore would, and proves that it and the log together lack nothing. `reseed`
+continues from the archive with an empty log, after the log was lost; what was never shipped is lost with it.
+"""
+
+from collections.abc import AsyncIterator
 from typing import Final
 
-from impl.errors import ArchiveCorrupted, NotInArchive, NotReady
+from msgspec.structs import replace
+
+from impl.errors import ArchiveCorrupted, LogGap, NotInArchive, NotReady
 from impl.logtier import heads
-from impl.logtier.cold.manifest import Manifest, Run, breaks
-from impl.logtier.cold.reader import ATTEMPTS_MAX, Cold
-from impl.logtier.reports import DrillReport
-from impl.logtier.tier import Tier
-from impl.logtier.trace import Trace
+from impl.logtier.cold.manifest import LogManifest, SortedRun, breaks
+from impl.logtier.cold.reader import ATTEMPTS_MAX, ColdTier
+from impl.logtier.cold.writer import ColdWriter
+from impl.logtier.heads import ERA
+from impl.logtier.interface import DrillReport
+from impl.logtier.log.interface import OrderedLog
+from impl.logtier.tier import LogTier
+from impl.storage.log.engine import LogRow
+from impl.trace import SharedTrace
 
 FETCH_BYTES: Final = 4 * 1024 * 1024
 
 
-class Drill:
+class RestoreDrill:
     """Runs never change, so the background drill reads each once, and then only checks that it is still there."""
 
-    def __init__(self, tier: Tier) -> None:
+    def __init__(self, tier: LogTier) -> None:
         self._tier = tier
-        self._proved: dict[Run, tuple[set[str], set[str]]] = {}
+        self._proved: dict[SortedRun, tuple[set[str], set[str]]] = {}
         """The parts that each run has, and those that it needs from earlier ones."""
 
     async def run(self, is_full: bool = False) -> DrillReport:
@@ -27,7 +38,7 @@ class Drill:
         Raises what log and archive raise if they are down.
         """
         tier, around = self._tier, self._tier.around
-        cold = Cold(around.archive, around.prefix, Trace())  # nothing from a cache counts
+        cold = ColdTier(around.archive, around.prefix, SharedTrace())  # nothing from a cache counts
         if is_full:
             self._proved.clear()
         for _ in range(ATTEMPTS_MAX):
@@ -68,7 +79,7 @@ class Drill:
             after = max(after + len(fetched.entries), fetched.marks.trimmed)
         return problems
 
-    async def _problems_of_runs(self, cold: Cold, manifest: Manifest) -> list[str]:
+    async def _problems_of_runs(self, cold: ColdTier, manifest: LogManifest) -> list[str]:
         self._proved = {run: self._proved[run] for run in manifest.runs if run in self._proved}
         problems, parts = [], set[str]()
         for run in manifest.runs:
@@ -87,7 +98,7 @@ class Drill:
         return problems
 
 
-async def _read(cold: Cold, run: Run, is_whole: bool) -> tuple[set[str], set[str]]:
+async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str], set[str]]:
     """The parts that a run has and needs. Raises ArchiveCorrupted unless it has each entry once, if it `is_whole`."""
     has, needs, seen, before = set[str](), set[str](), set[int](), ("", 0)
     index = await cold.index(run)
@@ -105,3 +116,30 @@ async def _read(cold: Cold, run: Run, is_whole: bool) -> tuple[set[str], set[str
     if len(seen) != expected:
         raise ArchiveCorrupted(f"it has {len(seen)} entries in place of {expected}")
     return has, needs - has
+
+
+async def reseed(ordered: OrderedLog, cold: ColdTier, owner: str, now_ms: int) -> tuple[int, int]:
+    """Returns the last entry that the archive had, and the number after which the log continues.
+
+    It may be repeated if it fails. Raises LogGap unless the log is empty and the archive is not.
+    """
+
+    async def no_rows() -> AsyncIterator[list[LogRow]]:
+        yield []
+
+    found, _ = await cold.refresh()
+    if (last := (await ordered.fetch(0, 0)).marks.last) or not found.hwm:
+        raise LogGap(f"the log ends at {last} and the archive at {found.hwm}; only an empty log follows an archive")
+    writer = ColdWriter(cold, found.term + 1, owner, 1, SharedTrace())
+    hwm = (await writer.fenced()).hwm
+    seq = (hwm // ERA + 2) * ERA  # not the next one, which the lost entries may have crossed
+    with writer.planning(0, hwm + 1, seq, now_ms) as planned:
+        run = replace(await writer.upload(planned, no_rows()), skipped=seq - hwm)
+
+        def extended(manifest: LogManifest) -> LogManifest:
+            return replace(manifest, runs=(*manifest.runs, run), token=seq)
+
+        await writer.commit(extended)
+    if not await ordered.seed(seq, seq, writer.term):
+        raise LogGap("an entry was appended meanwhile; stop all nodes, empty the log, and try again")
+    return hwm, seq

@@ -7,7 +7,7 @@ import apsw
 
 from impl.model import Applied, Ballot, Head, PartRef, Register, Version, slot_of
 from impl.storage.sqlite import migrate, pages
-from impl.storage.sqlite.rows import Row, row_of
+from impl.storage.sqlite.rows import SqlRow, row_of
 
 OLD: Final = migrate.OLDEST_FORMAT
 PART: Final = PartRef("ab" * 32, 8388608)
@@ -32,7 +32,7 @@ OLD_REGISTERS: Final = {
 }
 
 
-def make_old(file: Path, rows: list[Row], *, is_log_left: bool = False, vfs: str | None = None) -> None:
+def make_old(file: Path, rows: list[SqlRow], *, is_log_left: bool = False, vfs: str | None = None) -> None:
     """With `is_log_left`, it is as after a kill: its newest rows are in the log."""
     connection = apsw.Connection(str(file), vfs=vfs)
     if vfs is not None:
@@ -52,13 +52,13 @@ def make_old(file: Path, rows: list[Row], *, is_log_left: bool = False, vfs: str
     connection.close()
 
 
-def old_row(path: str, register: Register) -> Row:
+def old_row(path: str, register: Register) -> SqlRow:
     """A row without summary."""
     *before, _, _, head, body = row_of(path, slot_of(path), register)
     return (*before, head, body)
 
 
-def old_rows() -> list[Row]:
+def old_rows() -> list[SqlRow]:
     return [old_row(*each) for each in old_registers().items()]
 
 

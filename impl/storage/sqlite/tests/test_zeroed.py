@@ -13,13 +13,13 @@ from impl.environment import RealDisk
 from impl.errors import AmberioError
 from impl.model import Ballot, Register, vacant
 from impl.storage.engine import Batch, CorruptPages, CorruptRow, Engine
-from impl.storage.files import Files
+from impl.storage.files import FilesBackend
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
+from impl.storage.sqlite.tests.test_corrupt_pages import scrub
 from impl.storage.tests.rig import accepting, only_disk, opened
-from impl.storage.tests.test_corrupt_pages import scrub
 
 BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
 BODIES |= {f"{number:02}" + "/long" * 40: b"small" for number in range(24)}
@@ -108,7 +108,7 @@ def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_p
 def test_the_own_records_of_the_engine_files_are_checked_and_written_again(
     tmp_path: Path, record: str, damage: Callable[[bytes], bytes]
 ) -> None:
-    with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as engine:
+    with closing(KeyValueEngine(FilesBackend(tmp_path, RealDisk()))) as engine:
         engine.commit(Batch(numbers={"disk_generation": 1}, floors={3: Register(Ballot(1, "n1"), head=vacant(4))}))
         engine.checkpoint()
         assert passes_scrub(engine)
@@ -116,7 +116,7 @@ def test_the_own_records_of_the_engine_files_are_checked_and_written_again(
         file.write_bytes(damage(file.read_bytes()))
         assert not passes_scrub(engine)
         engine.repair(lambda _: 0, keep=False)
-    with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as again:
+    with closing(KeyValueEngine(FilesBackend(tmp_path, RealDisk()))) as again:
         assert again.state() == engine.state()
 
 
