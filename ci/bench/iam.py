@@ -15,7 +15,7 @@ from botocore.awsrequest import AWSRequest
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import Identity
 from impl.access.policy import parse_identity
-from impl.access.policy_conditions import Connection, RequestProperties
+from impl.access.policy_conditions import ConnectionProperties, RequestProperties
 from impl.access.principal import Principal
 from impl.access.tests.policies import S3, Statement, allow, document
 from impl.services.rules.bucket import Bucket
@@ -87,7 +87,10 @@ def _decision_s(statement: Statement) -> float:
     statements = (*(allow("s3:*", f"{S3}bucket-{number}/*") for number in range(9)), statement)
     policies = tuple(parse_identity(document(one), "policy") for one in statements)
     identity = Identity("AKIA", "ops", issued=Principal("ops", "", frozenset(), {"aws:username": "ann"}, policies))
-    bucket, properties = Bucket("bench", 0, "ops", ""), RequestProperties(0, None, Connection("127.0.0.1", False))
+    bucket, properties = (
+        Bucket("bench", 0, "ops", ""),
+        RequestProperties(0, None, ConnectionProperties("127.0.0.1", False)),
+    )
 
     def decide() -> None:
         Authorizer(identity, bucket, properties, may_all=False).require("s3:GetObject", "ann/k")

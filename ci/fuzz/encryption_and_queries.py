@@ -15,12 +15,14 @@ from impl.s3_errors import InvalidQuery
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import Envelope, Method, envelope_of
 from impl.services.encryption.service import key_name
-from impl.services.rules.website import Page, WebsiteConfiguration
+from impl.services.rules.website import PageUrl, WebsiteConfiguration
 from impl.services.select.execution import run
-from impl.services.select.query import Job, SelectObjectContentRequest
+from impl.services.select.query import SelectJob, SelectObjectContentRequest
 
 _KEYS: Final = configured(EncryptionSettings(), "a secret")
-_ENVELOPE: Final = Envelope(Method("AES256"), _KEYS.current[DEFAULT_KEY].seal(b"k", ""), (frames.Run(1, 2, 70_000),))
+_ENVELOPE: Final = Envelope(
+    Method("AES256"), _KEYS.current[DEFAULT_KEY].seal(b"k", ""), (frames.SegmentRun(1, 2, 70_000),)
+)
 _QUERY: Final = (
     b"<SelectObjectContentRequest><Expression>SELECT * FROM S3Object</Expression><ExpressionType>SQL</ExpressionType>"
     b"<InputSerialization>%s</InputSerialization><OutputSerialization><CSV/></OutputSerialization>%s"
@@ -74,7 +76,7 @@ def website(fuzzed: bytes) -> None:
     """A configuration, NUL, and a key."""
     document, _, key = fuzzed.partition(b"\0")
     checked = rule_checks.website(xml.read(document, WebsiteConfiguration))
-    if found := checked.redirect(Page("http", "host", key.decode("latin-1")), None):
+    if found := checked.redirect(PageUrl("http", "host", key.decode("latin-1")), None):
         assert found[1].isascii() and found[1].isprintable(), "it becomes a header"
 
 
@@ -85,5 +87,5 @@ def query(fuzzed: bytes) -> None:
     request = xml.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
     if not asked.startswith(b"<"):
         request.expression = asked.decode("latin-1")
-    if fault := run(Job(request, len(body)), io.BytesIO(body))[0].fault:
+    if fault := run(SelectJob(request, len(body)), io.BytesIO(body))[0].fault:
         raise InvalidQuery(fault)

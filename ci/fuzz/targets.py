@@ -15,24 +15,23 @@ from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
 from impl.access.iam.records import User
 from impl.access.policy import AccessRequest
-from impl.access.policy_conditions import Connection, RequestProperties, context
+from impl.access.policy_conditions import ConnectionProperties, RequestProperties, context
 from impl.access.tests import policies
 from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, at_once, joined, presign, sign_in_header, verifier
 from impl.api.http import conditions
 from impl.api.iam import operations as iam
-from impl.api.iam.call import Call
+from impl.api.iam.call import IamCall
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, trusting
 from impl.api.iam.wire import Parameters, as_json, as_xml
 from impl.api.s3 import cors, listing
 from impl.api.s3.call import bare_names, query_arguments
-from impl.api.s3.tests.test_chunked import CHAIN, encode
-from impl.api.s3.tests.test_forms_policy import signed
-from impl.api.s3.wire import error_responses, metadata, requests, tags, xml
+from impl.api.s3.wire import error_responses, metadata, requests, xml
 from impl.api.s3.wire.checksums import declared_by, of_new_upload
 from impl.api.s3.wire.chunked import decoder_for
-from impl.api.s3.wire.forms import FormReader
-from impl.api.s3.wire.forms_policy import check_policy, read_policy, verify_form
+from impl.api.s3.wire.forms import FormReader, check_policy, read_policy, verify_form
 from impl.api.s3.wire.names import copy_source, target
+from impl.api.s3.wire.tests.test_chunked import CHAIN, encode
+from impl.api.s3.wire.tests.test_forms_policy import signed
 from impl.environment import RealRandom
 from impl.errors import AmberioError
 from impl.model import Head
@@ -57,7 +56,7 @@ class Target(msgspec.Struct, frozen=True):
         try:
             self.read(fuzzed)
         except AmberioError as error:
-            response = error_responses.answer(error)
+            response = error_responses.describe(error)
             if 400 <= response.status < 500 or response.status in (304, 501):
                 error_responses.error_xml(error, "/", "id")
                 return False
@@ -115,7 +114,7 @@ _DOCUMENTS: Final[Sequence[Callable[[bytes], object]]] = (
     lambda body: xml.read(body, requests.CompleteMultipartUpload),
     lambda body: xml.read(body, requests.Delete),
     lambda body: xml.read(body, requests.VersioningConfiguration),
-    lambda body: tags.check_tags(xml.read(body, requests.Tagging).tags, 10),
+    lambda body: metadata.check_tags(xml.read(body, requests.Tagging).tags, 10),
     lambda body: cors.check_rules(xml.read(body, requests.CORSConfiguration).rules),
     lambda body: xml.read(body, requests.CreateBucketConfiguration),
     lambda body: xml.read(body, requests.AccessControlPolicy),
@@ -132,10 +131,10 @@ _OF_QUERIES: Final[Sequence[Callable[[list[str]], object]]] = (
     lambda lines: _arguments(lines[0]),
     lambda lines: copy_source(lines[0]),
     lambda lines: _range(lines[0]),
-    lambda lines: conditions.read_verdict(_HEAD, lines[0], lines[1], lines[2], lines[3]),
+    lambda lines: conditions.evaluate_read(_HEAD, lines[0], lines[1], lines[2], lines[3]),
     lambda lines: conditions.write_condition(lines[0], lines[1], lines[2]),
     lambda lines: conditions.range_applies(_HEAD, lines[0]),
-    lambda lines: tags.tags_of_header(lines[0]),
+    lambda lines: metadata.tags_of_header(lines[0]),
 )
 
 
@@ -176,7 +175,7 @@ def _form(fuzzed: bytes) -> None:
 
 
 _CONTEXT: Final = context(
-    "s3:GetObject", RequestProperties(int(NOW_S) * 1000, None, Connection("192.0.2.1", True)), {}, ""
+    "s3:GetObject", RequestProperties(int(NOW_S) * 1000, None, ConnectionProperties("192.0.2.1", True)), {}, ""
 )
 
 
@@ -193,8 +192,8 @@ def _iam_call(fuzzed: bytes) -> None:
     parameters = Parameters.parse("", fuzzed)
     name = parameters.text("Action")
     account = Account(OWNER.name, {"user/ann": User(name="ann")})
-    call = Call(f"iam:{name}", OWNER, PROPERTIES, parameters, account, RealRandom())
-    result = iam.perform(iam.ROWS.get(name, iam.ROWS["GetUser"]), call) or {}
+    call = IamCall(f"iam:{name}", OWNER, PROPERTIES, parameters, account, RealRandom())
+    result = iam.perform(iam.ACTIONS.get(name, iam.ACTIONS["GetUser"]), call) or {}
     assert as_xml("iam", name, result) and as_json(result) and msgspec.json.encode(call.changes)
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from itertools import groupby
 from typing import Final
 
-from impl.access.condition_keys import KEYS, SESSION_CLAIMS, Key
+from impl.access.condition_keys import KEYS, SESSION_CLAIMS, ConditionKey
 
 _PAGE: Final = """\
 # Condition keys
@@ -48,12 +48,12 @@ def document() -> str:
     )
 
 
-def _row(key: Key) -> str:
+def _row(key: ConditionKey) -> str:
     marks = (" (a list)" if key.is_list else "") + (" †" if key.from_upload else "")
     return f"| `{_name(key)}`{marks} | {', '.join(key.type.value)} | {_code(key.set_for)} | {key.meaning} |"
 
 
-def _name(key: Key) -> str:
+def _name(key: ConditionKey) -> str:
     return key.name.replace("/", "/NAME")
 
 

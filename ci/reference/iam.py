@@ -6,7 +6,7 @@ from typing import Final
 
 import botocore.session
 
-from impl.access.iam.built_in import BUILT_IN
+from impl.access.iam.account import BUILT_IN
 from impl.api.iam.api import SERVICES
 
 _BEGIN: Final = """\

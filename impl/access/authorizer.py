@@ -24,14 +24,13 @@ from impl.access.acl import (
     Grant,
     PublicAccessBlockConfiguration,
 )
-from impl.access.actions import ON_STORED, OWNERS_ALWAYS
-from impl.access.arns import account_id, canonical_user_id, resource_of
 from impl.access.condition_keys import EXISTING_TAG, is_set_for
 from impl.access.credentials import Identity
 from impl.access.denials import Denied
-from impl.access.evaluator import Protection, Verdict, evaluate
+from impl.access.evaluator import Evaluation, Protection, evaluate
+from impl.access.names import ON_STORED, OWNERS_ALWAYS, account_id, canonical_user_id, resource_of
 from impl.access.policy import AccessRequest, Decision, Policy
-from impl.access.policy.conditions import VALUE_CHARS_MAX, Condition
+from impl.access.policy.conditions import VALUE_CHARS_MAX, PolicyCondition
 from impl.access.policy.statements import SILENT
 from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
 from impl.access.principal import Principal
@@ -91,7 +90,7 @@ def is_own(principal: Principal, action: str) -> bool:
     return principal.is_operator if action.lower().startswith("admin:") else bool(principal.account)
 
 
-def decide(identity: Identity, action: str, resource: str, properties: RequestProperties) -> Verdict:
+def decide(identity: Identity, action: str, resource: str, properties: RequestProperties) -> Evaluation:
     """Decide a request about the caller's account or about the cluster, neither of which has a policy of its own."""
     principal = identity.principal
     request = request_of(principal, action, resource, identity.owner, properties)
@@ -104,7 +103,7 @@ def require(identity: Identity, action: str, resource: str, properties: RequestP
         raise not_authorized(identity.principal, identity.owner, verdict)
 
 
-def not_authorized(principal: Principal, owner: str, verdict: Verdict) -> Denied:
+def not_authorized(principal: Principal, owner: str, verdict: Evaluation) -> Denied:
     """A refusal that names caller, action and resource, in AWS's words."""
     request = verdict.request
     text = f"User: {principal.arn} is not authorized to perform: {request.action} on resource: {request.resource}"
@@ -120,7 +119,7 @@ class Authorizer(Generic[B]):
         self._identity = identity
         self._principal = identity.principal
         self._properties = properties
-        self._by_action: dict[str, tuple[Context, dict[Condition, bool]]] = {}
+        self._by_action: dict[str, tuple[Context, dict[PolicyCondition, bool]]] = {}
         self._waived: tuple[str, ...] = ()
         self._is_own = self._principal.account == bucket.owner != ""
         self._policy = None if may_all else bucket.policy
@@ -141,14 +140,14 @@ class Authorizer(Generic[B]):
         version_id: str | None = None,
         if_match: str | None = None,
         stored: StoredObject | None = None,
-    ) -> Verdict:
+    ) -> Evaluation:
         """Like `may`, with the grounds and without `may_all`; for a particular object, if it is given."""
         principal, policy, known = self._principal, self._policy, _NOTHING_KNOWN
         if key is not None and len(key) > VALUE_CHARS_MAX and (policy or principal.all_policies):
             raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")
         if action in OWNERS_ALWAYS and self._is_own and principal.policies is None:
             policy = None
-        shared: dict[Condition, bool] = {}
+        shared: dict[PolicyCondition, bool] = {}
         if principal.keys or (policy is not None and policy.keys):
             known, shared = self._known(action, version_id, if_match, stored)
         resource = resource_of(self.bucket.name, key)
@@ -175,7 +174,7 @@ class Authorizer(Generic[B]):
         ):
             raise self.refusal(verdict)
 
-    def refusal(self, verdict: Verdict, text: str | None = None) -> Denied:
+    def refusal(self, verdict: Evaluation, text: str | None = None) -> Denied:
         """The error for a request that `decide` has denied."""
         return Denied(self._principal, self.bucket.owner, verdict, text)
 
@@ -219,7 +218,7 @@ class Authorizer(Generic[B]):
 
     def _known(
         self, action: str, version_id: str | None, if_match: str | None, stored: StoredObject | None
-    ) -> tuple[Context, dict[Condition, bool]]:
+    ) -> tuple[Context, dict[PolicyCondition, bool]]:
         """The context for one object, and the outcomes of the conditions that all objects of the request share."""
         if action not in self._by_action:
             self._by_action[action] = context(action, self._properties, self._principal.context, self.bucket.owner), {}

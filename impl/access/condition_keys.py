@@ -8,7 +8,7 @@ import re
 from enum import Enum
 from typing import Final, NamedTuple
 
-from impl.access.actions import ON_STORED, ON_VERSIONS
+from impl.access.names import ON_STORED, ON_VERSIONS
 from impl.memoize import memoize
 
 
@@ -26,7 +26,7 @@ class KeyType(Enum):
     """Tags and claims, whose format their author chooses."""
 
 
-class Key(NamedTuple):
+class ConditionKey(NamedTuple):
     """A condition key. A `name` that ends in a slash is followed by the name of a tag.
 
     A policy may use the key with its `actions`, each of which is a name, `service:*` or `*`. `only_set_for` narrows
@@ -88,17 +88,17 @@ _UNTAG: Final = ("s3:UntagResource", *(f"iam:Untag{kind}" for kind in _TAGGED))
 _ATTACH: Final = tuple(f"iam:{verb}{kind}Policy" for verb in ("Attach", "Detach") for kind in ("User", "Group", "Role"))
 
 
-def _parameter(name: str, actions: tuple[str, ...], type_: KeyType = _STRING) -> Key:
-    return Key(f"s3:{name.removeprefix('?')}", type_, actions, f"`{name}`", parameter=name)
+def _parameter(name: str, actions: tuple[str, ...], type_: KeyType = _STRING) -> ConditionKey:
+    return ConditionKey(f"s3:{name.removeprefix('?')}", type_, actions, f"`{name}`", parameter=name)
 
 
-def _stored(header: str, actions: tuple[str, ...] = _WRITES, type_: KeyType = _STRING) -> Key:
+def _stored(header: str, actions: tuple[str, ...] = _WRITES, type_: KeyType = _STRING) -> ConditionKey:
     name = header.replace("x-amz-object-lock", "object-lock")
-    return Key(f"s3:{name}", type_, actions, f"`{header}`", parameter=header, from_upload=True)
+    return ConditionKey(f"s3:{name}", type_, actions, f"`{header}`", parameter=header, from_upload=True)
 
 
-def _never_set(why: str, type_: KeyType, names: str, actions: tuple[str, ...] = _ALL) -> list[Key]:
-    return [Key(name, type_, actions, why, only_set_for=()) for name in names.split()]
+def _never_set(why: str, type_: KeyType, names: str, actions: tuple[str, ...] = _ALL) -> list[ConditionKey]:
+    return [ConditionKey(name, type_, actions, why, only_set_for=()) for name in names.split()]
 
 
 _NO_VPC: Final = "there are no VPCs"
@@ -109,45 +109,55 @@ _NO_FEATURE: Final = "that feature is not offered"
 
 KEYS: Final = (
     # -- the request and its connection
-    Key("aws:CurrentTime", _DATE, _ALL, "the node's time"),
-    Key("aws:EpochTime", _EPOCH, _ALL, "the same in seconds since 1970"),
-    Key("aws:RequestedRegion", _STRING, _ALL, "the cluster's `s3.region`"),
-    Key("aws:SourceIp", _IP_ADDRESS, _ALL, "the client's address; absent in background jobs"),
-    Key("aws:SecureTransport", _BOOL, _ALL, "whether the client uses TLS; true in background jobs"),
-    Key("s3:TlsVersion", _NUMERIC, _S3, "such as 1.3; absent without TLS, and behind a trusted proxy"),
-    Key("aws:Referer", _STRING, _ALL, "`referer`"),
-    Key("aws:UserAgent", _STRING, _ALL, "`user-agent`"),
-    Key("aws:ViaAWSService", _BOOL, _ALL, "true if a background job, such as table maintenance, uses the caller's key"),
+    ConditionKey("aws:CurrentTime", _DATE, _ALL, "the node's time"),
+    ConditionKey("aws:EpochTime", _EPOCH, _ALL, "the same in seconds since 1970"),
+    ConditionKey("aws:RequestedRegion", _STRING, _ALL, "the cluster's `s3.region`"),
+    ConditionKey("aws:SourceIp", _IP_ADDRESS, _ALL, "the client's address; absent in background jobs"),
+    ConditionKey("aws:SecureTransport", _BOOL, _ALL, "whether the client uses TLS; true in background jobs"),
+    ConditionKey("s3:TlsVersion", _NUMERIC, _S3, "such as 1.3; absent without TLS, and behind a trusted proxy"),
+    ConditionKey("aws:Referer", _STRING, _ALL, "`referer`"),
+    ConditionKey("aws:UserAgent", _STRING, _ALL, "`user-agent`"),
+    ConditionKey(
+        "aws:ViaAWSService", _BOOL, _ALL, "true if a background job, such as table maintenance, uses the caller's key"
+    ),
     # -- the signature
-    Key("s3:authType", _STRING, _S3, "`REST-HEADER`, `REST-QUERY-STRING`, `POST`, `BEARER` or `SIMPLE`"),
-    Key("s3:signatureversion", _STRING, _S3, "`AWS4-HMAC-SHA256`, or `AWS` for version 2"),
-    Key("s3:signatureAge", _NUMERIC, _S3, "milliseconds since a URL or form was signed; for version 2, since 1970"),
-    Key(
+    ConditionKey("s3:authType", _STRING, _S3, "`REST-HEADER`, `REST-QUERY-STRING`, `POST`, `BEARER` or `SIMPLE`"),
+    ConditionKey("s3:signatureversion", _STRING, _S3, "`AWS4-HMAC-SHA256`, or `AWS` for version 2"),
+    ConditionKey(
+        "s3:signatureAge", _NUMERIC, _S3, "milliseconds since a URL or form was signed; for version 2, since 1970"
+    ),
+    ConditionKey(
         "s3:x-amz-content-sha256", _STRING, _S3, "as declared; `UNSIGNED-PAYLOAD` if a caller with a key declares none"
     ),
     # -- the principal
-    Key("aws:PrincipalAccount", _STRING, _ALL, "the id of the caller's account, or `anonymous`"),
-    Key("aws:PrincipalArn", _ARN, _ALL, "the account, user or role"),
-    Key("aws:PrincipalType", _STRING, _ALL, "`Account`, `User`, `AssumedRole`, `FederatedUser` or `Anonymous`"),
-    Key("aws:PrincipalTag/", _ANY, _ALL, "a tag of the user, role or session"),
-    Key("aws:userid", _STRING, _ALL, "the caller's unique id"),
-    Key("aws:username", _STRING, _ALL, "the name of the user or account"),
-    Key("aws:FederatedProvider", _ARN, _ALL, "the OpenID Connect provider of the session"),
-    Key("aws:SourceIdentity", _STRING, _ALL, "the source identity of the session"),
-    Key("aws:TokenIssueTime", _DATE, _ALL, "when the session began"),
-    Key("aws:MultiFactorAuthPresent", _BOOL, _ALL, "false for sessions, otherwise absent"),
-    Key("aws:PrincipalIsAWSService", _BOOL, _ALL, "true for the delivery of access logs; absent for anonymous callers"),
-    Key("aws:PrincipalServiceName", _STRING, _ALL, "for access logs, `logging.s3.amazonaws.com`", _PUT),
-    Key("aws:PrincipalServiceNamesList", _STRING, _ALL, "the same", _PUT, is_list=True),
-    Key("aws:SourceArn", _ARN, _ALL, "for access logs, the bucket that they are about", _PUT),
-    Key("aws:SourceAccount", _STRING, _ALL, "for access logs, the id of that bucket's account", _PUT),
+    ConditionKey("aws:PrincipalAccount", _STRING, _ALL, "the id of the caller's account, or `anonymous`"),
+    ConditionKey("aws:PrincipalArn", _ARN, _ALL, "the account, user or role"),
+    ConditionKey(
+        "aws:PrincipalType", _STRING, _ALL, "`Account`, `User`, `AssumedRole`, `FederatedUser` or `Anonymous`"
+    ),
+    ConditionKey("aws:PrincipalTag/", _ANY, _ALL, "a tag of the user, role or session"),
+    ConditionKey("aws:userid", _STRING, _ALL, "the caller's unique id"),
+    ConditionKey("aws:username", _STRING, _ALL, "the name of the user or account"),
+    ConditionKey("aws:FederatedProvider", _ARN, _ALL, "the OpenID Connect provider of the session"),
+    ConditionKey("aws:SourceIdentity", _STRING, _ALL, "the source identity of the session"),
+    ConditionKey("aws:TokenIssueTime", _DATE, _ALL, "when the session began"),
+    ConditionKey("aws:MultiFactorAuthPresent", _BOOL, _ALL, "false for sessions, otherwise absent"),
+    ConditionKey(
+        "aws:PrincipalIsAWSService", _BOOL, _ALL, "true for the delivery of access logs; absent for anonymous callers"
+    ),
+    ConditionKey("aws:PrincipalServiceName", _STRING, _ALL, "for access logs, `logging.s3.amazonaws.com`", _PUT),
+    ConditionKey("aws:PrincipalServiceNamesList", _STRING, _ALL, "the same", _PUT, is_list=True),
+    ConditionKey("aws:SourceArn", _ARN, _ALL, "for access logs, the bucket that they are about", _PUT),
+    ConditionKey("aws:SourceAccount", _STRING, _ALL, "for access logs, the id of that bucket's account", _PUT),
     # -- the resource
-    Key("aws:ResourceAccount", _STRING, _ALL, "the id of the account that owns the resource"),
-    Key("s3:ResourceAccount", _STRING, _S3, "the same"),
-    Key("aws:ResourceTag/", _ANY, _ALL, "a tag of an IAM entity or in the catalog", ("iam:*", "iceberg:*", *_ASSUME)),
-    Key("iam:ResourceTag/", _ANY, ("iam:*", *_ASSUME), "a tag of an IAM entity"),
-    Key("s3:ExistingObjectTag/", _ANY, tuple(sorted(ON_STORED)), "a tag of the stored object"),
-    Key("s3:versionid", _STRING, tuple(sorted(ON_VERSIONS)), "the version that the request names"),
+    ConditionKey("aws:ResourceAccount", _STRING, _ALL, "the id of the account that owns the resource"),
+    ConditionKey("s3:ResourceAccount", _STRING, _S3, "the same"),
+    ConditionKey(
+        "aws:ResourceTag/", _ANY, _ALL, "a tag of an IAM entity or in the catalog", ("iam:*", "iceberg:*", *_ASSUME)
+    ),
+    ConditionKey("iam:ResourceTag/", _ANY, ("iam:*", *_ASSUME), "a tag of an IAM entity"),
+    ConditionKey("s3:ExistingObjectTag/", _ANY, tuple(sorted(ON_STORED)), "a tag of the stored object"),
+    ConditionKey("s3:versionid", _STRING, tuple(sorted(ON_VERSIONS)), "the version that the request names"),
     # -- the parameters of S3
     _parameter("?prefix", _LIST_ANY),
     _parameter("?delimiter", _LIST_ANY),
@@ -156,7 +166,9 @@ KEYS: Final = (
     _parameter("if-none-match", _WRITES),
     _parameter("x-amz-copy-source", _WRITES),
     _parameter("x-amz-metadata-directive", _WRITES),
-    Key("s3:ObjectCreationOperation", _BOOL, _WRITES, "false when a multipart upload begins or gets a part, else true"),
+    ConditionKey(
+        "s3:ObjectCreationOperation", _BOOL, _WRITES, "false when a multipart upload begins or gets a part, else true"
+    ),
     _stored("x-amz-acl", _SET_ACL),
     *(_stored(f"x-amz-grant-{name}", _SET_ACL) for name in ("full-control", "read", "read-acp", "write", "write-acp")),
     _stored("x-amz-server-side-encryption"),
@@ -167,24 +179,34 @@ KEYS: Final = (
     _stored("x-amz-object-lock-mode"),
     _stored("x-amz-object-lock-legal-hold"),
     _stored("x-amz-object-lock-retain-until-date", type_=_DATE),
-    Key("s3:object-lock-remaining-retention-days", _NUMERIC, _WRITES, "days until then, rounded up", from_upload=True),
-    Key("s3:RequestObjectTag/", _ANY, _TAG_OBJECT, "a tag that the object gets", from_upload=True),
-    Key("s3:RequestObjectTagKeys", _STRING, _TAG_OBJECT, "the names of those tags", from_upload=True, is_list=True),
+    ConditionKey(
+        "s3:object-lock-remaining-retention-days", _NUMERIC, _WRITES, "days until then, rounded up", from_upload=True
+    ),
+    ConditionKey("s3:RequestObjectTag/", _ANY, _TAG_OBJECT, "a tag that the object gets", from_upload=True),
+    ConditionKey(
+        "s3:RequestObjectTagKeys", _STRING, _TAG_OBJECT, "the names of those tags", from_upload=True, is_list=True
+    ),
     _parameter("x-amz-object-ownership", _CREATE),
     _parameter("x-amz-bucket-namespace", _CREATE),
-    Key("s3:locationconstraint", _STRING, _CREATE, "`LocationConstraint` of a new bucket"),
+    ConditionKey("s3:locationconstraint", _STRING, _CREATE, "`LocationConstraint` of a new bucket"),
     # -- the parameters of IAM and STS, and the tags of buckets
-    Key("aws:RequestTag/", _ANY, _TAG, "a tag that the request sets"),
-    Key("aws:TagKeys", _STRING, (*_TAG, *_UNTAG), "the names of the tags that it sets or removes", is_list=True),
-    Key("iam:PermissionsBoundary", _ARN, ("iam:*",), "the boundary that is set, else that of the user or role"),
-    Key("iam:PolicyARN", _ARN, _ATTACH, "the policy that is attached or detached"),
-    Key("iam:PassedToService", _STRING, ("iam:PassRole",), "for replication, `s3.amazonaws.com`"),
-    Key("iam:AssociatedResourceArn", _ARN, ("iam:PassRole",), "the bucket that is replicated"),
-    Key("sts:DurationSeconds", _NUMERIC, _ASSUME, "`DurationSeconds`"),
-    Key("sts:ExternalId", _STRING, ("sts:AssumeRole", "sts:TagSession", "sts:SetSourceIdentity"), "`ExternalId`"),
-    Key("sts:RoleSessionName", _STRING, _ASSUME, "`RoleSessionName`"),
-    Key("sts:SourceIdentity", _STRING, _ASSUME, "the source identity of the new session"),
-    Key("sts:TransitiveTagKeys", _STRING, _ASSUME, "the names of its transitive tags", is_list=True),
+    ConditionKey("aws:RequestTag/", _ANY, _TAG, "a tag that the request sets"),
+    ConditionKey(
+        "aws:TagKeys", _STRING, (*_TAG, *_UNTAG), "the names of the tags that it sets or removes", is_list=True
+    ),
+    ConditionKey(
+        "iam:PermissionsBoundary", _ARN, ("iam:*",), "the boundary that is set, else that of the user or role"
+    ),
+    ConditionKey("iam:PolicyARN", _ARN, _ATTACH, "the policy that is attached or detached"),
+    ConditionKey("iam:PassedToService", _STRING, ("iam:PassRole",), "for replication, `s3.amazonaws.com`"),
+    ConditionKey("iam:AssociatedResourceArn", _ARN, ("iam:PassRole",), "the bucket that is replicated"),
+    ConditionKey("sts:DurationSeconds", _NUMERIC, _ASSUME, "`DurationSeconds`"),
+    ConditionKey(
+        "sts:ExternalId", _STRING, ("sts:AssumeRole", "sts:TagSession", "sts:SetSourceIdentity"), "`ExternalId`"
+    ),
+    ConditionKey("sts:RoleSessionName", _STRING, _ASSUME, "`RoleSessionName`"),
+    ConditionKey("sts:SourceIdentity", _STRING, _ASSUME, "the source identity of the new session"),
+    ConditionKey("sts:TransitiveTagKeys", _STRING, _ASSUME, "the names of its transitive tags", is_list=True),
     # -- what AWS has and this server does not
     *_never_set(_NO_VPC, _STRING, "aws:SourceVpc aws:SourceVpce aws:VpceAccount aws:VpceOrgID aws:VpceOrgPaths"),
     *_never_set(_NO_VPC, _ARN, "aws:SourceVpcArn"),
@@ -206,13 +228,15 @@ KEYS: Final = (
 )
 FROM_UPLOAD: Final = tuple(key.name.lower() for key in KEYS if key.from_upload)
 """The keys, and prefixes of keys, that the requests of a multipart upload inherit."""
-TOKEN_CLAIM: Final = Key("ISSUER:CLAIM", _ANY, _WEB, "a claim that only trust policies see")
-_SESSION_CLAIM: Final = Key("ISSUER:CLAIM", _ANY, _ALL, "one of SESSION_CLAIMS")
-_FOREIGN: Final = Key("SERVICE:KEY", _ANY, ("its-own-service:*", "sts:AssumeRoleWithSAML"), "a key of another service")
+TOKEN_CLAIM: Final = ConditionKey("ISSUER:CLAIM", _ANY, _WEB, "a claim that only trust policies see")
+_SESSION_CLAIM: Final = ConditionKey("ISSUER:CLAIM", _ANY, _ALL, "one of SESSION_CLAIMS")
+_FOREIGN: Final = ConditionKey(
+    "SERVICE:KEY", _ANY, ("its-own-service:*", "sts:AssumeRoleWithSAML"), "a key of another service"
+)
 _BY_NAME: Final = {key.name.lower(): key for key in KEYS}
 
 
-def find(name: str) -> Key | None:
+def find(name: str) -> ConditionKey | None:
     """The key with this name, in any case; None if there is none. Issuers and other services define their own."""
     name = name.lower()
     start, slash, tag = name.partition("/")

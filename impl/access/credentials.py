@@ -22,7 +22,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from impl.access.arns import account_id
+from impl.access.names import account_id
 from impl.access.principal import NOBODY, Principal, of_account
 from impl.config.schema import Match, Section, read
 from impl.config.source import HIDDEN, Errors, Source

@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from impl.access.arns import account_id
-from impl.access.evaluator import Verdict
+from impl.access.evaluator import Evaluation
+from impl.access.names import account_id
 from impl.access.principal import Principal
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.master import MasterKeys
@@ -35,7 +35,7 @@ class Denial(msgspec.Struct, frozen=True):
 class Denied(AccessDenied):
     """A refusal by the evaluator. `owner` is the account that the resource belongs to."""
 
-    def __init__(self, principal: Principal, owner: str, verdict: Verdict, text: str | None = None) -> None:
+    def __init__(self, principal: Principal, owner: str, verdict: Evaluation, text: str | None = None) -> None:
         super().__init__(text)
         self._principal = principal
         self._owner = owner

@@ -33,7 +33,7 @@ class Protection(msgspec.Struct, frozen=True):
     only_denies: bool = False
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class Evaluation(msgspec.Struct, frozen=True):
     """A decision, in the words of AWS's simulator, and its grounds: a `policy` that matched, or else `why`."""
 
     outcome: Literal["allowed", "explicitDeny", "implicitDeny"]
@@ -53,13 +53,13 @@ class Verdict(msgspec.Struct, frozen=True):
         return f"statement {statement.label} of {self.policy.label} {'allows' if self else 'denies'} it"
 
 
-def evaluate(principal: Principal, request: AccessRequest, protection: Protection) -> Verdict:
+def evaluate(principal: Principal, request: AccessRequest, protection: Protection) -> Evaluation:
     """Decide a request. Raises InvalidRequest if a policy tests a value that is too long to compare."""
     granting = None
     for policy in principal.policies or ():
         decision = policy.decide(request)
         if decision is DENY:
-            return Verdict("explicitDeny", request, policy)
+            return Evaluation("explicitDeny", request, policy)
         if decision is ALLOW:
             granting = policy
     by_resource = SILENT
@@ -67,7 +67,7 @@ def evaluate(principal: Principal, request: AccessRequest, protection: Protectio
         seen = request if protection.is_own else _seen_by_others(principal, request, protection.policy)
         by_resource = protection.policy.decide(seen)
         if by_resource is DENY:
-            return Verdict("explicitDeny", seen, protection.policy)
+            return Evaluation("explicitDeny", seen, protection.policy)
     if principal.limits and (refusal := _outside_limits(principal, request)) is not None:
         return refusal
     return _granted(principal, request, protection, granting, by_resource)
@@ -80,34 +80,36 @@ def _seen_by_others(principal: Principal, request: AccessRequest, policy: Policy
     return msgspec.structs.replace(request, context={**request.context, _USERNAME: principal.account})
 
 
-def _outside_limits(principal: Principal, request: AccessRequest) -> Verdict | None:
+def _outside_limits(principal: Principal, request: AccessRequest) -> Evaluation | None:
     refusal = None
     for limit in principal.limits:
         decisions = [policy.decide(request) for policy in limit.policies]
         if DENY in decisions:
-            return Verdict("explicitDeny", request, limit.policies[decisions.index(DENY)])
+            return Evaluation("explicitDeny", request, limit.policies[decisions.index(DENY)])
         if ALLOW not in decisions:
-            refusal = Verdict("implicitDeny", request, why=f"no {limit.kind} allows it")
+            refusal = Evaluation("implicitDeny", request, why=f"no {limit.kind} allows it")
     return refusal
 
 
 def _granted(
     principal: Principal, request: AccessRequest, protection: Protection, granting: Policy | None, by_resource: Decision
-) -> Verdict:
+) -> Evaluation:
     """Rules 3 and 4. `granting` is a policy of the caller that allows the request."""
     if principal.is_root:
-        return Verdict("allowed", request, why="root keys may do everything")
+        return Evaluation("allowed", request, why="root keys may do everything")
     if protection.must_allow and not by_resource:
-        return Verdict("implicitDeny", request, why="the role's trust policy does not allow it")
+        return Evaluation("implicitDeny", request, why="the role's trust policy does not allow it")
     if not protection.is_own and not protection.acl:
         if not by_resource:
-            return Verdict("implicitDeny", request, why="no policy or ACL of the resource's owner allows it")
+            return Evaluation("implicitDeny", request, why="no policy or ACL of the resource's owner allows it")
         if protection.only_denies:
-            return Verdict("implicitDeny", request, why="the bucket's policy is public, and public access is blocked")
+            return Evaluation(
+                "implicitDeny", request, why="the bucket's policy is public, and public access is blocked"
+            )
     if granting is not None:
-        return Verdict("allowed", request, granting)
+        return Evaluation("allowed", request, granting)
     if principal.policies is None and protection.is_own:
-        return Verdict("allowed", request, why="the resource belongs to this account")
+        return Evaluation("allowed", request, why="the resource belongs to this account")
     if (principal.policies is None or protection.is_own) and ALLOW in (by_resource, protection.acl):
-        return Verdict("allowed", request, protection.policy if by_resource else None, "an ACL allows it")
-    return Verdict("implicitDeny", request, why="no identity-based policy allows it")
+        return Evaluation("allowed", request, protection.policy if by_resource else None, "an ACL allows it")
+    return Evaluation("implicitDeny", request, why="no identity-based policy allows it")

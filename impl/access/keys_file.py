@@ -10,7 +10,7 @@ from impl.access.credentials import Credentials, KeyRing, load
 from impl.host.control_threads import in_control_thread
 
 LOOKS_EVERY_S: Final = 0.3
-Stamp = tuple[int, int, int]
+FileState = tuple[int, int, int]
 
 
 def read(file: Path | None) -> Credentials | None:
@@ -41,7 +41,7 @@ class KeysFile:
             self._stamp = stamp
 
 
-def _stamp(file: Path | None) -> Stamp | None:
+def _stamp(file: Path | None) -> FileState | None:
     """A value that changes with the file's content or mode, or when it is replaced; None if there is no file."""
     try:
         status = file.stat() if file is not None else None

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
-from impl.access.arns import account_id
 from impl.access.condition_keys import is_set_for
+from impl.access.names import account_id
 
 Context = Mapping[str, str | tuple[str, ...]]
 """A request's values by condition key, in lower case. A key without a value is absent, or ()."""
@@ -20,7 +20,7 @@ Context = Mapping[str, str | tuple[str, ...]]
 CREATES_OBJECT: Final = "s3:objectcreationoperation"
 
 
-class Connection(msgspec.Struct, frozen=True):
+class ConnectionProperties(msgspec.Struct, frozen=True):
     """Where a request comes from. `tls_version` is a number such as "1.3". None means absent or unknown."""
 
     source_ip: str | None
@@ -30,7 +30,7 @@ class Connection(msgspec.Struct, frozen=True):
     user_agent: str | None = None
 
 
-BACKGROUND: Final = Connection(None, is_tls=True)
+BACKGROUND: Final = ConnectionProperties(None, is_tls=True)
 """The connection of the server's own jobs, whose requests cross no network."""
 
 
@@ -51,7 +51,7 @@ class RequestProperties(msgspec.Struct, frozen=True):
 
     at_ms: int
     region: str | None
-    connection: Connection | None
+    connection: ConnectionProperties | None
     signature: Signature | None = None
     parameters: Context = {}
 

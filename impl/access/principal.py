@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from impl.access.arns import account_id, canonical_user_id, iam_arn, names_of_account
+from impl.access.names import account_id, canonical_user_id, iam_arn, names_of_account
 from impl.access.policy import Policy
 from impl.access.policy_conditions import Context
 from impl.memoize import memoize

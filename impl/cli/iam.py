@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from botocore.exceptions import ClientError
 
-from impl.access.arns import S3_ARN
+from impl.access.names import S3_ARN
 from impl.api.iam.policies import VERSIONS_MAX
 from impl.cli.declaring import command, group, subgroup
 from impl.cli.http import CommandError

@@ -18,14 +18,13 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl.access.credentials import KeyRing
-from impl.api.admin.api import DescriptionAdmin, admin_routes
+from impl.api.admin.api import DescriptionAdmin, IdentityAdmin, admin_routes
 from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
-from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.log import LogAdmin
@@ -45,7 +44,6 @@ from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
 from impl.api.native.archive import ArchiveApi
 from impl.api.s3.remote import S3Remote
-from impl.api.s3.upload_metrics import UploadMetrics
 from impl.background import Job, JobGroup, task_metrics
 from impl.cluster.secret import Secret
 from impl.config.schema import Address
@@ -64,6 +62,7 @@ from impl.server.stopping import StopSignals, first_of
 from impl.services.admin.audit_log import AuditLog
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
+from impl.services.jobs.upload_metrics import UploadMetrics
 from impl.services.volumes.service import VolumeService
 from impl.trace import SharedTrace
 from impl.workers.pool import Workers

@@ -16,7 +16,7 @@ from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
 from impl.api.iceberg.errors import error_response
 from impl.api.native.api import NativeApi
-from impl.api.native.guard import Guard
+from impl.api.native.guard import AccessGuard
 from impl.api.native.ownership import OwnershipApi
 from impl.api.s3.api import S3Api
 from impl.background import BackgroundTask, every
@@ -80,7 +80,7 @@ class Services:
         self.s3 = S3Api(buckets, s3, verifier, iam=self.iam.handle, logs=self.access_logs, workers=workers)
         self.native = NativeApi(buckets)
         self._ownership = OwnershipApi(buckets)
-        self._guard = Guard(buckets, verifier, settings.native, settings.monitoring)
+        self._guard = AccessGuard(buckets, verifier, settings.native, settings.monitoring)
 
         self.catalog = Catalog(buckets, workers, settings.native.anonymous)
         self.shares = Registry(self.catalog)
@@ -95,7 +95,7 @@ class Services:
         """The routes of these APIs and the given ones, in the order in which they match.
 
         Those for clients are put behind the guard. S3, Iceberg and Delta Sharing check access themselves, and nodes
-        authenticate each other. `integration/access/test_strangers.py` requests each route without permission.
+        authenticate each other. `integration/access/test_unauthorized.py` requests each route without permission.
         """
         return (
             *self._guard.guarded((*self.native.routes(), *self._ownership.routes(), *for_clients)),

@@ -12,8 +12,8 @@ import pytest
 import urllib3
 
 from impl.access.acl import LOG_DELIVERY
-from impl.access.arns import account_id, iam_arn
 from impl.access.condition_keys import KEYS
+from impl.access.names import account_id, iam_arn
 from impl.access.tests.policies import S3, allow, deny, document
 from integration.support import encrypting
 from integration.support.cluster import running

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.access.arns import iam_arn
+from impl.access.names import iam_arn
 from impl.access.tests.policies import S3, document
 from impl.api.admin.configuration import Backup
 from impl.services.rules.bucket import Documents

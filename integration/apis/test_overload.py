@@ -17,11 +17,11 @@ from typing import Any, NamedTuple
 import pytest
 
 from impl import metrics
-from impl.api.iceberg.api import ROWS as CATALOG_ROWS
+from impl.api.iceberg.api import OPERATIONS as CATALOG_ROWS
 from impl.api.sharing.api import ROUTES as SHARING_ROUTES
 from impl.request_scope import FREE_BYTES
 from impl.tests.moved import assert_moved
-from integration.access.test_strangers import BUCKET, KEY, routing_headers, served
+from integration.access.test_unauthorized import BUCKET, KEY, routing_headers, served
 from integration.apis.test_memory import peak_mib
 from integration.lakehouse.iceberg_rig import new, setting
 from integration.support.closed_nodes import ClosedNodes, token

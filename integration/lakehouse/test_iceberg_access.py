@@ -12,7 +12,7 @@ from impl import metrics
 from impl.access.credentials import ANONYMOUS
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
-from impl.api.iceberg.api import ROWS
+from impl.api.iceberg.api import OPERATIONS
 from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, story
 
@@ -40,7 +40,7 @@ async def reach(lake: Lake, loaded: Any, location: str) -> list[str]:
 @story
 async def test_a_stranger_is_refused_every_operation_whether_or_not_the_table_exists(lake: Lake) -> None:
     before = dict(lake.node.heads)
-    for row, who, name in product(ROWS, (BOB, ANONYMOUS), ("t", "missing")):
+    for row, who, name in product(OPERATIONS, (BOB, ANONYMOUS), ("t", "missing")):
         body = new(name, namespace=["db"], source=named(name), destination=named("x"))
         body |= {"metadata-location": "s3://lake/db/x", "table-changes": [{"identifier": named(name)}]}
         url = row.url.format(namespace="db", table=name, view=name, id="1", **{"plan-id": "1"})

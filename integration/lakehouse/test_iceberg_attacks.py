@@ -17,11 +17,11 @@ from pyiceberg.typedef import Record
 from impl.access.tests.policies import S3, allow, deny
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
 from impl.server.tests.rig import WORKERS
+from impl.services.catalog.files import JobFiles
 from impl.services.catalog.formats import rewriting
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.scans import Table
-from impl.services.catalog.formats.tables import Change
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.formats.tables import TableChange
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
 from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T, new, setting, story
@@ -43,7 +43,7 @@ async def fill(lake: Lake, files: int = 1) -> str:
     return str(change.updates[0]["snapshot"]["manifest-list"])
 
 
-async def _appended(metadata: Any, files: int, now_ms: int, host: JobFiles) -> Change:
+async def _appended(metadata: Any, files: int, now_ms: int, host: JobFiles) -> TableChange:
     table, content = Table(metadata, BucketIO(host)), io.BytesIO()
     parquet.write_table(pyarrow.table({"n": [7] * 1000}, schema_to_pyarrow(table.model.schema())), content)
     fields: Any = {"content": DataFileContent.DATA, "file_format": FileFormat.PARQUET, "partition": Record()}

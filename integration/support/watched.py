@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from impl.access.auth.stages import SAMPLE_EVERY
+from impl.access.auth.verifier import SAMPLE_EVERY
 from impl.metrics import Family
 from impl.tests.moved import moved
 from integration.support.grpc_client import TIMEOUT_S, GrpcNodes, credentials

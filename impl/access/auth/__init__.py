@@ -2,8 +2,7 @@
 an argument; the only I/O is the lookup of an IAM key.
 
     claim.py      what a request claims: key, scope, time, signed headers, signature
-    canonical.py  the form of a request that is signed
-    signing.py    keys and signatures, constant-time
+    signing.py    the canonical form of a request; keys and signatures, constant-time
     payload.py    how the body must be checked
     verifier.py   combines them
 

@@ -11,9 +11,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from impl.access.auth.canonical import Pairs
 from impl.access.auth.payload import declared_payload
-from impl.access.auth.signing import ALGORITHM, SERVICE, TERMINATOR, Scope
+from impl.access.auth.signing import ALGORITHM, SERVICE, TERMINATOR, Pairs, Scope
 from impl.memoize import memoize
 from impl.s3_errors import (
     AccessDenied,
@@ -43,7 +42,7 @@ ONLY_SIGV4: Final = (
 """Includes the settings for clients that choose version 2 by default."""
 
 
-class Claim(msgspec.Struct, frozen=True):
+class SignedCredentials(msgspec.Struct, frozen=True):
     """A signature and what it claims to cover.
 
     `timestamp` is YYYYMMDDTHHMMSSZ, `time_s` the same in seconds since 1970. `signed` are the lower-case names of the
@@ -63,7 +62,7 @@ class Claim(msgspec.Struct, frozen=True):
     expires_s: int | None = None
 
 
-def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> Claim:
+def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> SignedCredentials:
     """Parse the Authorization header. Services other than S3 sign the digest of the body without declaring it.
 
     Raises AuthorizationHeaderMalformed, AccessDenied without a date, InvalidRequest without x-amz-content-sha256 or for
@@ -79,7 +78,7 @@ def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> Claim
     payload = body_sha256 or declared_payload(headers)
     if not payload:
         raise InvalidRequest("Missing required header for this request: x-amz-content-sha256")
-    return Claim(
+    return SignedCredentials(
         access_key_id,
         scope,
         timestamp,
@@ -127,7 +126,7 @@ def is_presigned(pairs: Pairs) -> bool:
     return any(name in _QUERY_NAMES for name, _ in pairs)
 
 
-def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> Claim:
+def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> SignedCredentials:
     """Parse a presigned URL from its canonical query. Raises AuthorizationQueryParametersError."""
     wrong = AuthorizationQueryParametersError
     parameters: dict[str, str] = {}
@@ -154,7 +153,7 @@ def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> Claim:
     access_key_id, scope = read_credential(parameters["X-Amz-Credential"], timestamp, wrong)
     names = tuple(parameters["X-Amz-SignedHeaders"].encode("latin-1").split(b";"))
     payload = parameters.get(_QUERY_PAYLOAD) or declared_payload(headers)
-    return Claim(
+    return SignedCredentials(
         access_key_id, scope, timestamp, time_s, names, parameters["X-Amz-Signature"], payload, wrong, int(expires)
     )
 

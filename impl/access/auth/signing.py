@@ -1,21 +1,85 @@
-"""Signing keys and signatures of AWS Signature Version 4 ("Authenticating Requests", the S3 API Reference)."""
+"""Signature Version 4: the canonical request ("Create a canonical request", S3 API Reference), and its signature.
+
+S3 differs from other AWS services: the path is not normalised (`//` and `..` stay), and it is encoded once. Path and
+query are decoded and encoded again, since clients sign the strict encoding even if they send another (the AWS C++ SDK
+sends `=` and signs `%3D`).
+"""
 
 import hashlib
 import hmac
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
+from urllib.parse import quote, unquote_to_bytes
 
 import msgspec
 
 from impl.access.credentials import Credential
 from impl.s3_errors import SignatureDoesNotMatch
 
+Pairs = list[tuple[str, str]]
+
+CACHED_CHARACTERS_MAX: Final = 256
+_PLAIN: Final = re.compile(r"[A-Za-z0-9_.~-]*")
+_PLAIN_PATH: Final = re.compile(r"[A-Za-z0-9_.~/-]+")
+
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 SERVICE: Final = "s3"
 QUERY_SERVICES: Final = ("iam", "sts")
 TERMINATOR: Final = "aws4_request"
 CACHED_KEYS_MAX: Final = 4096
+_EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()
+
+
+def canonical_path(path: str) -> str:
+    """Encode a path as sent (percent-encoded, each character one byte) strictly: everything but unreserved characters
+    and `/`.
+
+    A `+` is a space, as when the key is decoded (`names.decode_path`); otherwise a signature for one would be valid for
+    the other.
+    """
+    if _PLAIN_PATH.fullmatch(path):
+        return path
+    return quote(unquote_to_bytes(path.replace("+", " ").encode("latin-1")), safe="/") or "/"
+
+
+def canonical_pairs(query: str) -> Pairs:
+    """The names and values of a query as sent, re-encoded and sorted. A name without `=` has the value ""."""
+    if not query:
+        return []
+    pairs = (pair.partition("=") for pair in query.split("&") if pair)
+    return sorted((_encoded(name), _encoded(value)) for name, _, value in pairs)
+
+
+def _encoded(text: str) -> str:
+    if _PLAIN.fullmatch(text):
+        return text
+    return _encode_short(text) if len(text) <= CACHED_CHARACTERS_MAX else _encode(text)
+
+
+def _encode(text: str) -> str:
+    return quote(unquote_to_bytes(text.replace("+", " ").encode("latin-1")), safe="")
+
+
+_encode_short = lru_cache(maxsize=4096)(_encode)
+
+
+def canonical_request(
+    method: str,
+    path: str,
+    pairs: Iterable[tuple[str, str]],
+    signed: Sequence[bytes],
+    headers: Mapping[bytes, bytes],
+    payload_hash: bytes,
+) -> bytes:
+    """The canonical request. `pairs` are canonical; all names in `signed` must be in `headers`."""
+    query = "&".join([f"{name}={value}" for name, value in pairs])
+    lines = [f"{method}\n{path}\n{query}".encode("latin-1")]
+    lines += [name + b":" + b" ".join(headers[name].split()) for name in signed]
+    lines += (b"", b";".join(signed), payload_hash)
+    return b"\n".join(lines)
 
 
 class Scope(msgspec.Struct, frozen=True):
@@ -112,6 +176,3 @@ class ChunkChain:
         text = f"{ALGORITHM}-TRAILER\n{self.timestamp}\n{self.scope.text}\n{previous}\n{sha256}"
         if not fits(self.key, text.encode(), signature):
             raise SignatureDoesNotMatch("x-amz-trailer-signature does not fit the trailing headers and the last chunk")
-
-
-_EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()

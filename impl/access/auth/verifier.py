@@ -2,20 +2,34 @@
 
 import hashlib
 import hmac
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from enum import Enum
-from typing import Final
+from typing import Final, Literal
 from urllib.parse import quote, unquote
 
 import msgspec
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
 
+from impl import metrics
 from impl.access.auth import version_2
-from impl.access.auth.canonical import Pairs, canonical_pairs, canonical_path, canonical_request
-from impl.access.auth.claim import ONLY_SIGV4, Claim, header_claim, header_time, is_presigned, query_claim
+from impl.access.auth.claim import ONLY_SIGV4, SignedCredentials, header_claim, header_time, is_presigned, query_claim
 from impl.access.auth.payload import UNSIGNED, Payload, declared_payload, payload_of
-from impl.access.auth.signing import ALGORITHM, QUERY_SERVICES, SERVICE, ChunkChain, SigningKeys, fits, string_to_sign
-from impl.access.auth.stages import StageTimes
+from impl.access.auth.signing import (
+    ALGORITHM,
+    QUERY_SERVICES,
+    SERVICE,
+    ChunkChain,
+    Pairs,
+    SigningKeys,
+    canonical_pairs,
+    canonical_path,
+    canonical_request,
+    fits,
+    string_to_sign,
+)
 from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
 from impl.access.iam.directory import Directory
@@ -32,6 +46,11 @@ from impl.s3_errors import (
     SignatureDoesNotMatch,
 )
 
+SAMPLE_EVERY: Final = 61
+"""A prime, so that a client that repeats a few requests has each of them sampled."""
+
+Stage = Literal["parse", "validate", "credential", "signature"]
+
 SKEW_S: Final = 15 * 60
 REST_SERVICES: Final = ("execute-api", "glue", "s3tables")
 SIMPLE_KEY: Final = b"x-access-key"
@@ -40,6 +59,38 @@ BEARER: Final = b"bearer "
 AT_SEQ: Final = b"x-amberio-at-seq"
 """It chooses what is read, so it must be signed: or a presigned URL would open all that its key has ever held."""
 _TOKEN: Final = b"x-amz-security-token"
+
+
+class StageTimes(Collector):
+    """The times of one verifier."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._requests = 0
+        self._times = defaultdict[tuple[str], metrics.Distribution](metrics.SIGV4_STAGE_SECONDS.series)
+
+    def begin(self) -> Callable[[Stage], None]:
+        """A request begins. Returns what it calls at the end of each stage."""
+        self._requests += 1
+        return self._stopwatch() if self._requests % SAMPLE_EVERY == 1 else _untimed
+
+    def collect(self) -> Iterator[Metric]:
+        """The metric of the stages, for Prometheus."""
+        yield metrics.SIGV4_STAGE_SECONDS.by(self._times)
+
+    def _stopwatch(self) -> Callable[[Stage], None]:
+        began_s = self._clock.monotonic_s()
+
+        def passed(stage: Stage) -> None:
+            nonlocal began_s
+            self._times[stage,].add(self._clock.monotonic_s() - began_s)
+            began_s = self._clock.monotonic_s()
+
+        return passed
+
+
+def _untimed(stage: Stage) -> None:
+    """For a request that is not in the sample."""
 
 
 class AuthKind(Enum):
@@ -185,7 +236,7 @@ class Verifier:
         if isinstance(error, Denied) and self.directory is not None:
             error.add_reference(self.directory.keys.keys, request_id)
 
-    async def check(self, claim: Claim, texts: Iterable[bytes], token: str = "") -> tuple[Identity, bytes]:
+    async def check(self, claim: SignedCredentials, texts: Iterable[bytes], token: str = "") -> tuple[Identity, bytes]:
         """Return who signed and the signing key, if the claim's signature matches one of `texts`, which are UTF-8.
 
         Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, SignatureDoesNotMatch, and the claim's own error if the
@@ -195,7 +246,7 @@ class Verifier:
         credential = await self._credential(claim.access_key_id, token)
         return credential.identity, self._check_signature(credential, claim, texts)
 
-    def _check_scope(self, claim: Claim) -> None:
+    def _check_scope(self, claim: SignedCredentials) -> None:
         if claim.scope.service != SERVICE:
             raise claim.malformed(
                 f"the credential's service is {claim.scope.service[:40]!r}; this endpoint belongs to {SERVICE!r}"
@@ -205,7 +256,7 @@ class Verifier:
                 f"the region {claim.scope.region[:64]!r} is wrong; expecting {self.region!r}", Region=self.region
             )
 
-    def _check_signature(self, credential: Credential, claim: Claim, texts: Iterable[bytes]) -> bytes:
+    def _check_signature(self, credential: Credential, claim: SignedCredentials, texts: Iterable[bytes]) -> bytes:
         key = self._signing_keys.get(credential, claim.scope)
         tried = []
         for text in texts:
@@ -217,7 +268,7 @@ class Verifier:
         self._signing_keys.keep(credential, claim.scope, key)
         return key
 
-    async def check_v2(self, claim: version_2.Claim, texts: Sequence[bytes], token: str = "") -> Identity:
+    async def check_v2(self, claim: version_2.Version2Credentials, texts: Sequence[bytes], token: str = "") -> Identity:
         """Like `check`, for Signature Version 2. Raises InvalidRequest if that is disabled."""
         if not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
@@ -253,7 +304,7 @@ class Verifier:
     async def _signed_v2(
         self,
         kind: AuthKind,
-        claim: version_2.Claim,
+        claim: version_2.Version2Credentials,
         method: str,
         resource: str | None,
         query: str,
@@ -311,7 +362,9 @@ def _signed_pairs(pairs: Pairs) -> Pairs:
     return [pair for pair in pairs if pair[0] != "X-Amz-Signature"]
 
 
-def _texts(claim: Claim, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes]) -> Iterator[bytes]:
+def _texts(
+    claim: SignedCredentials, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes]
+) -> Iterator[bytes]:
     """The strings that the client may have signed: with S3's canonical path, or with the equivalent path as sent.
 
     S3's form turns `%2F` into `/`, and some clients sign what they send.
@@ -325,7 +378,7 @@ def _texts(claim: Claim, method: str, path: str, pairs: Pairs, headers: Mapping[
             return
 
 
-def _check_time(claim: Claim, now_s: float) -> None:
+def _check_time(claim: SignedCredentials, now_s: float) -> None:
     ahead_s = claim.time_s - now_s
     if claim.expires_s is None:
         _check_skew(claim.timestamp, claim.time_s, now_s)
@@ -347,7 +400,7 @@ def _iso(time_s: float) -> str:
     return datetime.fromtimestamp(time_s, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
-def _check_headers(claim: Claim, headers: Mapping[bytes, bytes]) -> None:
+def _check_headers(claim: SignedCredentials, headers: Mapping[bytes, bytes]) -> None:
     """Check that all signed headers are present, and that all are signed that must be: host, x-amz-* and AT_SEQ."""
     signed = claim.signed
     for name in signed:

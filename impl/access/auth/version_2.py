@@ -31,7 +31,7 @@ SIGNED_ARGUMENTS: Final = frozenset((*_SUB_RESOURCES.split(), *(f"response-{name
 _QUERY: Final = ("AWSAccessKeyId", "Signature", "Expires")
 
 
-class Claim(msgspec.Struct, frozen=True):
+class Version2Credentials(msgspec.Struct, frozen=True):
     """A signature and the key it claims to be from. A URL is valid until `expires_s` (since 1970); for a header this is
     None.
     """
@@ -41,14 +41,14 @@ class Claim(msgspec.Struct, frozen=True):
     expires_s: int | None = None
 
 
-def header_claim(authorization: bytes) -> Claim:
+def header_claim(authorization: bytes) -> Version2Credentials:
     """Parse `AWS KEY:SIGNATURE`. Raises InvalidArgument."""
     access_key_id, colon, signature = authorization[len(SCHEME) :].decode("latin-1").strip().rpartition(":")
     if not colon or not access_key_id:
         raise InvalidArgument(
             "AWS authorization header is invalid. Expected AwsAccessKeyId:signature", ArgumentName="Authorization"
         )
-    return Claim(access_key_id, signature)
+    return Version2Credentials(access_key_id, signature)
 
 
 def is_presigned(arguments: Mapping[str, str]) -> bool:
@@ -56,7 +56,7 @@ def is_presigned(arguments: Mapping[str, str]) -> bool:
     return "AWSAccessKeyId" in arguments and "Signature" in arguments
 
 
-def query_claim(arguments: Mapping[str, str]) -> Claim:
+def query_claim(arguments: Mapping[str, str]) -> Version2Credentials:
     """Parse a presigned URL. Raises AccessDenied."""
     missing = [name for name in _QUERY if not arguments.get(name)]
     if missing:
@@ -67,7 +67,7 @@ def query_claim(arguments: Mapping[str, str]) -> Claim:
     expires = arguments["Expires"]
     if not (expires.isascii() and expires.isdigit() and len(expires) <= 12):
         raise AccessDenied(f"Invalid date (should be seconds since epoch): {expires[:40]}")
-    return Claim(arguments["AWSAccessKeyId"], arguments["Signature"].replace(" ", "+"), int(expires))
+    return Version2Credentials(arguments["AWSAccessKeyId"], arguments["Signature"].replace(" ", "+"), int(expires))
 
 
 def arguments_of(query: str) -> dict[str, str]:
@@ -85,7 +85,9 @@ def spellings(resource: str) -> tuple[str, ...]:
     return (bucket, f"{bucket}/") if bucket.count("/") == 1 and len(resource) - len(bucket) <= 1 else (resource,)
 
 
-def string_to_sign(method: str, resource: str, query: str, headers: Mapping[bytes, bytes], claim: Claim) -> bytes:
+def string_to_sign(
+    method: str, resource: str, query: str, headers: Mapping[bytes, bytes], claim: Version2Credentials
+) -> bytes:
     """The string to sign. `resource` is the path as sent, including the bucket even if the host names it.
 
     Presigned URLs may carry headers in the query, which are signed like headers. If one is in both places, the header

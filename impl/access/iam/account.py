@@ -1,25 +1,54 @@
-"""An account's records at one moment, and the changes that one call makes to them. Pure."""
+"""An account's records at one moment, and the changes that one call makes to them. Pure.
+
+Every account also has built-in managed policies: AWS's for the services offered here, and two for operators.
+"""
 
 import base64
 import hmac
+import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from impl.access.arns import account_id, iam_arn
-from impl.access.iam.built_in import BUILT_IN, BUILT_IN_ARN
 from impl.access.iam.errors import NoSuchEntity
-from impl.access.iam.records import AccessKey, Entity, Record
+from impl.access.iam.records import AccessKey, Entity, ManagedPolicy, PolicyVersion, Record
+from impl.access.names import account_id, canonical_user_id, iam_arn
+
+BUILT_IN_ARN: Final = "arn:aws:iam::aws:policy/"
+_S3_READS: Final = ("s3:Get*", "s3:List*")
+_IAM_READS: Final = ("iam:Get*", "iam:List*", "iam:Simulate*")
 
 R = TypeVar("R", bound=Record)
 E = TypeVar("E", bound=Entity)
-
 Changes = dict[str, Record | None]
 """New records by their place; None for one that is deleted."""
-
 _KEY_ID: Final = re.compile("A[KS]IA[A-Z2-7]{16}")
 _ID_BYTES: Final = 5
+
+
+def _policy(name: str, *actions: str, effect: str = "Allow") -> ManagedPolicy:
+    document = {"Version": "2012-10-17", "Statement": [{"Effect": effect, "Action": actions, "Resource": "*"}]}
+    unique_id = ManagedPolicy.id_prefix + canonical_user_id(name)[:17].upper()
+    versions = {"v1": PolicyVersion(json.dumps(document), 0)}
+    return ManagedPolicy(name=name, unique_id=unique_id, versions=versions, is_built_in=True)
+
+
+BUILT_IN: Final = {
+    BUILT_IN_ARN + policy.name: policy
+    for policy in (
+        _policy("AdministratorAccess", "*"),
+        _policy("AmazonS3FullAccess", "s3:*"),
+        _policy("AmazonS3ReadOnlyAccess", *_S3_READS),
+        _policy("AmberioAdminFullAccess", "admin:*"),
+        _policy("AmberioAdminReadOnlyAccess", "admin:Get*", "admin:List*"),
+        _policy("AWSDenyAll", "*", effect="Deny"),
+        _policy("IAMFullAccess", "iam:*"),
+        _policy("IAMReadOnlyAccess", *_IAM_READS),
+        _policy("ReadOnlyAccess", *_S3_READS, *_IAM_READS),
+    )
+}
+"""By ARN."""
 
 
 def place_of(kind: type[Record], name: str) -> str:

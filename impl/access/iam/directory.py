@@ -9,13 +9,13 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.arns import account_id
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
 from impl.access.iam import principals
 from impl.access.iam.account import Account, account_id_in, derive_secret, new_key_id
 from impl.access.iam.records import AccessKey, Entity, Provider, Role, Tenant
-from impl.access.iam.sessions import Reference, Session, SessionPolicies, Temporary, open_session, seal_session
-from impl.access.iam.store import START, AccountStore, Registers
+from impl.access.iam.sessions import IamSession, Reference, SessionPolicies, Temporary, open_session, seal_session
+from impl.access.iam.store import START, AccountRegisters, AccountStore
+from impl.access.names import account_id
 from impl.access.policy import parse_identity
 from impl.access.principal import NOBODY
 from impl.environment import Clock, Random
@@ -40,7 +40,7 @@ class _Cached(msgspec.Struct, frozen=True):
 class Directory:
     """The identities of the cluster, as one node sees them. `ring` has the keys of its file."""
 
-    def __init__(self, node: Registers, ring: KeyRing, keys: ClusterKeys, clock: Clock, random: Random) -> None:
+    def __init__(self, node: AccountRegisters, ring: KeyRing, keys: ClusterKeys, clock: Clock, random: Random) -> None:
         self.accounts = AccountStore(node, keys, random)
         self.ring = ring
         self.keys = keys
@@ -80,14 +80,14 @@ class Directory:
         name = self.ring.keys.account_with_id(id_)
         return None if name is None else Account(name)
 
-    async def session_of(self, identity: Identity) -> Session:
+    async def session_of(self, identity: Identity) -> IamSession:
         """The caller's session; for a long-term key, the start of one with the same rights."""
         if identity.token:
             return open_session(self.keys, identity.access_key_id, identity.token)[0]
         credential = await self.credential(identity.access_key_id)
-        return Session(origin=identity.access_key_id, fingerprint=_fingerprint(credential))
+        return IamSession(origin=identity.access_key_id, fingerprint=_fingerprint(credential))
 
-    async def issue(self, account: str, session: Session, duration_s: int) -> Temporary:
+    async def issue(self, account: str, session: IamSession, duration_s: int) -> Temporary:
         """Credentials for a session that the caller has authorised. Raises PackedPolicyTooLarge, KeyUnavailable."""
         now_s = self.clock.now_ms() // 1000
         session = replace(session, issued_s=session.issued_s or now_s, expires_s=now_s + duration_s)
@@ -152,7 +152,7 @@ class _Lookup:
         principal = principals.of_key(account, key, self._is_operator(account))
         return Credential(Identity(access_key_id, account.name, issued=principal), account.secret_of(key))
 
-    async def session(self, session: Session) -> Identity:
+    async def session(self, session: IamSession) -> Identity:
         if session.provider is not None:
             await self._entity(Provider, session.provider)
             parent = NOBODY

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from impl.access.arns import account_id, sts_arn
 from impl.access.iam.account import Account
 from impl.access.iam.records import AccessKey, Group, ManagedPolicy, PolicyHolder, Role, User
-from impl.access.iam.sessions import Session, SessionPolicies
+from impl.access.iam.sessions import IamSession, SessionPolicies
+from impl.access.names import account_id, sts_arn
 from impl.access.policy import Policy, deny_all, or_deny_all, parse_identity
 from impl.access.policy_conditions import iso_time, of_tags
 from impl.access.principal import BOUNDARY, Limit, Principal, bound_name, described, of_account
@@ -44,7 +44,7 @@ def assumed(role: Principal, caller: Principal) -> Principal:
     return replace(role, limits=(*role.limits, *caller.narrowing))
 
 
-def of_session(account: Account, parent: Principal, session: Session) -> Principal:
+def of_session(account: Account, parent: Principal, session: IamSession) -> Principal:
     """A session of a role or of a key's owner: the parent's policies and limits, and further limits."""
     arn = parent.arn
     context = {**parent.context, **session.context, **of_tags("aws:principaltag/", session.tags)}
@@ -57,7 +57,7 @@ def of_session(account: Account, parent: Principal, session: Session) -> Princip
     return replace(parent, arn=arn, names=parent.names | names, context=context, limits=(*parent.limits, *limits))
 
 
-def named_session(account: str, session: Session) -> tuple[str, str]:
+def named_session(account: str, session: IamSession) -> tuple[str, str]:
     """The ARN and the unique id of a role's session or of a federated user."""
     if not session.roles:
         return sts_arn(account, f"federated-user/{session.name}"), f"{account_id(account)}:{session.name}"

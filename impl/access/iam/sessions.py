@@ -32,7 +32,7 @@ class SessionPolicies(msgspec.Struct, frozen=True, array_like=True):
     arns: tuple[str, ...] = ()
 
 
-class Session(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+class IamSession(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """What a session derives from, and what narrows it.
 
     It began with the long-term key `origin`, whose secret had this `fingerprint`, or with a token of `provider`. It
@@ -67,7 +67,7 @@ class Temporary(msgspec.Struct, frozen=True):
         return f"Temporary({self.access_key_id!r})"
 
 
-async def seal_session(keys: ClusterKeys, session: Session, access_key_id: str, secret: str) -> Temporary:
+async def seal_session(keys: ClusterKeys, session: IamSession, access_key_id: str, secret: str) -> Temporary:
     """A session's credentials; the token opens only with this key id. Raises PackedPolicyTooLarge, KeyUnavailable."""
     packed = msgspec.msgpack.encode((secret, zlib.compress(msgspec.msgpack.encode(session))))
     token = await keys.seal(packed, f"session {access_key_id}")
@@ -76,10 +76,10 @@ async def seal_session(keys: ClusterKeys, session: Session, access_key_id: str, 
     return Temporary(access_key_id, secret, token, session.expires_s)
 
 
-def open_session(keys: ClusterKeys, access_key_id: str, token: str) -> tuple[Session, str]:
+def open_session(keys: ClusterKeys, access_key_id: str, token: str) -> tuple[IamSession, str]:
     """The session in a token, and its secret. Raises InvalidToken."""
     try:
         secret, packed = msgspec.msgpack.decode(keys.open(token, f"session {access_key_id}"), type=tuple[str, bytes])
-        return msgspec.msgpack.decode(zlib.decompress(packed), type=Session), secret
+        return msgspec.msgpack.decode(zlib.decompress(packed), type=IamSession), secret
     except (BadSeal, KeyUnavailable, msgspec.DecodeError):
         raise InvalidToken() from None

@@ -13,10 +13,10 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.access.arns import account_id
 from impl.access.iam.account import Account, Changes
 from impl.access.iam.errors import InvalidInput, LimitExceeded
 from impl.access.iam.records import AnyRecord
+from impl.access.names import account_id
 from impl.environment import Random
 from impl.errors import InternalError
 from impl.keys import cluster_keys
@@ -33,7 +33,7 @@ _SNAPSHOT: Final = msgspec.json.Decoder(dict[str, AnyRecord])
 _JOURNAL: Final = msgspec.json.Decoder(dict[str, AnyRecord | None])
 
 
-class Registers(cluster_keys.KeyRegisters, Protocol):
+class AccountRegisters(cluster_keys.KeyRegisters, Protocol):
     """What the store needs of a node."""
 
     async def store(self, path: str, body: WholeBody) -> Stored: ...
@@ -55,7 +55,7 @@ class Revision:
 class AccountStore:
     """Reads and changes accounts. Every read asks the node; only the decoding is cached."""
 
-    def __init__(self, node: Registers, keys: cluster_keys.ClusterKeys, random: Random) -> None:
+    def __init__(self, node: AccountRegisters, keys: cluster_keys.ClusterKeys, random: Random) -> None:
         self._node = node
         self._keys = keys
         self._random = random

@@ -10,10 +10,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from impl.access.arns import normalised
-from impl.access.condition_keys import COPY_SOURCE, EXISTING_TAG, VARYING, Key, KeyType, find
-from impl.access.policy.variables import expanded, literal
-from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches
+from impl.access.condition_keys import COPY_SOURCE, EXISTING_TAG, VARYING, ConditionKey, KeyType, find
+from impl.access.names import normalised
+from impl.access.policy.patterns import PATTERN_CHARS_MAX, expanded, literal, matches
 from impl.access.policy_conditions import Context
 from impl.memoize import memoize
 from impl.s3_errors import InvalidRequest, MalformedPolicy
@@ -34,7 +33,7 @@ _FOR_ANY: Final = "ForAnyValue"
 _ARN_COLONS: Final = 5
 
 
-class Condition(msgspec.Struct, frozen=True, eq=False):
+class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
     """An operator applied to a key: true if any of the values matches, or, for a negated operator, if none does.
 
     `quantifier` says how many of a request's values must pass, if it has several: ForAllValues, ForAnyValue or "".
@@ -103,7 +102,7 @@ class Condition(msgspec.Struct, frozen=True, eq=False):
         )
 
 
-def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> Condition:
+def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> PolicyCondition:
     """Parse a condition. Raises MalformedPolicy for an unsupported operator or key, and for values of a wrong type."""
     quantifier, _, operator_name = name.removesuffix("IfExists").rpartition(":")
     if (
@@ -119,10 +118,10 @@ def condition(name: str, key: str, values: Sequence[str], with_variables: bool) 
         raise MalformedPolicy(f"Policy has a condition without values: {name} {key}")
     wanted = tuple(_value(operator_name, key, value) for value in values)
     has_variables = with_variables and any("${" in value for value in wanted)
-    return Condition(operator_name, key.lower(), wanted, name.endswith("IfExists"), quantifier, has_variables)
+    return PolicyCondition(operator_name, key.lower(), wanted, name.endswith("IfExists"), quantifier, has_variables)
 
 
-def known_key(name: str) -> Key:
+def known_key(name: str) -> ConditionKey:
     """The condition key with this name. Raises MalformedPolicy."""
     if (key := find(name)) is None:
         raise MalformedPolicy(f"Policy has an invalid condition key: {name[:80]}; see docs/reference/condition-keys.md")

@@ -7,9 +7,8 @@ from typing import Final
 
 import msgspec
 
-from impl.access.policy.conditions import Condition
-from impl.access.policy.variables import expanded, literal
-from impl.access.policy.wildcards import matches
+from impl.access.policy.conditions import PolicyCondition
+from impl.access.policy.patterns import expanded, literal, matches
 from impl.access.policy_conditions import Context
 
 INDEXED_ACTIONS_MAX: Final = 256
@@ -40,12 +39,12 @@ class AccessRequest(msgspec.Struct, frozen=True):
     resource: str
     names: frozenset[str]
     context: Context
-    shared: dict[Condition, bool] = {}
+    shared: dict[PolicyCondition, bool] = {}
     account_names: frozenset[str] = frozenset()
     lacks_tags: bool = False
     waived: tuple[str, ...] = ()
 
-    def meets(self, condition: Condition, effect: Decision) -> bool:
+    def meets(self, condition: PolicyCondition, effect: Decision) -> bool:
         """Whether the condition of a statement with this effect holds."""
         if self.lacks_tags and condition.is_on_tags:
             return effect is DENY
@@ -106,7 +105,7 @@ class Statement(msgspec.Struct, frozen=True):
     principals: Principals | None
     actions: Pick
     resources: Pick
-    conditions: tuple[Condition, ...] = ()
+    conditions: tuple[PolicyCondition, ...] = ()
     keys: frozenset[str] = frozenset()
 
     def decide(self, request: AccessRequest) -> Decision:

@@ -7,12 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.access.acl import PRIVATE, PUBLIC_READ, Acl
-from impl.access.actions import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS
-from impl.access.arns import canonical_user_id
 from impl.access.authorizer import Authorizer, StoredObject
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.policy.conditions import Condition
-from impl.access.policy_conditions import Connection, Context, RequestProperties
+from impl.access.names import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS, canonical_user_id
+from impl.access.policy.conditions import PolicyCondition
+from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties
 from impl.s3_errors import InvalidRequest
 from impl.services.rules.bucket import Bucket, Documents
 
@@ -42,7 +41,9 @@ def authorizer(
     all_: bool = False,
 ) -> Authorizer[Bucket]:
     bucket = Bucket("b", 0, owner, "us-east-1", acl=acl, documents=Documents(policy=policy))
-    return Authorizer(identity, bucket, RequestProperties(0, None, Connection("192.0.2.1", False)), may_all=all_)
+    return Authorizer(
+        identity, bucket, RequestProperties(0, None, ConnectionProperties("192.0.2.1", False)), may_all=all_
+    )
 
 
 def key_for(action: str) -> str | None:
@@ -118,12 +119,12 @@ def test_what_a_policy_says_about_a_request_is_evaluated_once_for_all_its_object
 ) -> None:
     evaluated: list[str] = []
 
-    def holds(condition: Condition, context: Context) -> bool:
+    def holds(condition: PolicyCondition, context: Context) -> bool:
         evaluated.append(condition.key)
         return is_true(condition, context)
 
-    is_true = Condition.holds
-    monkeypatch.setattr(Condition, "holds", holds)
+    is_true = PolicyCondition.holds
+    monkeypatch.setattr(PolicyCondition, "holds", holds)
     both = {"Null": {"aws:SourceIp": "false", "s3:if-match": "true"}}
     allow = {
         "Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::b/*", "Condition": both,

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from impl.access.actions import ON_BUCKETS, ON_OBJECTS
 from impl.access.condition_keys import KEYS
+from impl.access.names import ON_BUCKETS, ON_OBJECTS
 from impl.access.policy import parse, parse_identity, parse_trust
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.s3_errors import MalformedPolicy

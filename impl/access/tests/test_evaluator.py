@@ -8,19 +8,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.arns import iam_arn
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import Identity
 from impl.access.evaluator import Protection, evaluate
+from impl.access.names import iam_arn
 from impl.access.policy import AccessRequest, parse_identity
-from impl.access.policy_conditions import Connection, Context, RequestProperties, context
+from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties, context
 from impl.access.principal import Limit, Principal
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.access.tests.test_policy import naive_applies, statements
 from impl.services.rules.bucket import Bucket, Documents
 
 USER, ACCOUNT = iam_arn("acme", "user/carlos"), iam_arn("acme", "root")
-PROPERTIES = RequestProperties(0, None, Connection("10.1.2.3", True))
+PROPERTIES = RequestProperties(0, None, ConnectionProperties("10.1.2.3", True))
 Statements = list[Statement]
 
 

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.arns import resource_of
 from impl.access.evaluator import Protection, evaluate
+from impl.access.names import resource_of
 from impl.access.policy import AccessRequest, Decision, parse
-from impl.access.policy.wildcards import matches
+from impl.access.policy.patterns import matches
 from impl.access.principal import NOBODY
 from impl.s3_errors import InvalidRequest, MalformedPolicy
 

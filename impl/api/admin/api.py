@@ -3,8 +3,11 @@
 import re
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
+import msgspec
+
+from impl.access.authorizer import decide
 from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
@@ -12,7 +15,6 @@ from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
-from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.log import LogAdmin
@@ -23,9 +25,43 @@ from impl.api.admin.relay import Relay
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
 from impl.api.admin.volumes import VolumesAdmin
-from impl.api.http.exchange import Operation
+from impl.api.http.exchange import Operation, Request
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
+from impl.environment import Clock
+
+
+class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Policy actions, separated by commas."""
+
+    actions: Annotated[str, msgspec.Meta(max_length=500)] = ""
+
+
+class Caller(msgspec.Struct, frozen=True):
+    """The caller, and those of the actions that it is `allowed` on all resources. `node` answers, at its `time_ms`."""
+
+    arn: str
+    account: str
+    allowed: list[str]
+    node: str
+    time_ms: int
+
+
+class IdentityAdmin:
+    """The one operation that every key may use."""
+
+    def __init__(self, node_id: str, region: str, clock: Clock) -> None:
+        self._node_id = node_id
+        self._region = region
+        self._clock = clock
+
+    @endpoint("GET", "/identity", "GetIdentity", needs=())
+    async def identity(self, asked: IdentityQuery, request: Request) -> Caller:
+        """Who signed this request, and which of some actions it is allowed."""
+        identity, now_ms = request.identity, self._clock.now_ms()
+        properties = request.properties(now_ms, self._region)
+        allowed = [each for each in asked.actions.split(",") if each and decide(identity, each, "*", properties)]
+        return Caller(identity.arn, identity.owner, allowed, self._node_id, now_ms)
 
 
 class DescriptionAdmin:

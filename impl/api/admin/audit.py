@@ -13,7 +13,7 @@ from impl.api.admin.relay import Relay
 from impl.api.http.exchange import ErrorBody, Request, Response
 from impl.cluster.secret import PROOF
 from impl.environment import Clock
-from impl.services.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind, newest
+from impl.services.admin.audit_log import AuditEvent, AuditKind, AuditLog, AuditQuery, newest
 
 TEXT_CHARACTERS_MAX: Final = 1200
 _ONLY_READS: Final = re.compile(
@@ -33,7 +33,7 @@ _VERSION: Final = re.compile(r"\bversion(?:Id)?=[^&]*")
 
 
 @cache
-def kind_of_write(operation: str) -> Kind | None:
+def kind_of_write(operation: str) -> AuditKind | None:
     """What a request with a method that writes is recorded as. An operation that is not known here is a change."""
     return None if _ONLY_READS.fullmatch(operation) else "object" if _ON_OBJECTS.fullmatch(operation) else "change"
 
@@ -74,7 +74,7 @@ class AuditAdmin:
         """The newest audit events of one node."""
         return await self._log.find(asked)
 
-    async def record(self, kind: Kind, operation: str, request: Request, answer: Response) -> None:
+    async def record(self, kind: AuditKind, operation: str, request: Request, answer: Response) -> None:
         """Record a request before it is answered, unless it certainly had no effect and was no denial."""
         headers = dict(answer.headers)
         if kind == "denial":

@@ -32,7 +32,7 @@ from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 TRIES_MAX: Final = 8
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
-Result = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]
+RestoreResult = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]
 """The last two leave a bucket of imported objects closed: an account is `different`, or its owner may have changed."""
 
 
@@ -88,7 +88,7 @@ class ConfigurationAdmin:
         return Backup(1, registers, await self._left_out(), taken_ms)
 
     @endpoint("POST", "/configuration/import", "ImportConfiguration")
-    async def restore(self, asked: Import, request: Request) -> dict[str, Result]:
+    async def restore(self, asked: Import, request: Request) -> dict[str, RestoreResult]:
         """Create the registers of a backup that the cluster lacks. For root keys only."""
         _require_root(request)
         self._check(asked.backup)
@@ -136,9 +136,9 @@ class ConfigurationAdmin:
         head = await live_head(self._node, path)
         return is_expected if head is None else buckets.of_head(name, head).is_placeholder
 
-    async def _restore(self, path: str, asked: Import) -> Result:
+    async def _restore(self, path: str, asked: Import) -> RestoreResult:
         """Restore a register, and read it back. An import may create it meanwhile, so a refused write is retried."""
-        result: Result = "same"
+        result: RestoreResult = "same"
         for _ in range(TRIES_MAX):
             head = await live_head(self._node, path)
             if path.startswith(BUCKETS_START):
@@ -165,7 +165,7 @@ class ConfigurationAdmin:
                     "auth.cluster_secret, to encryption.keys"
                 )
 
-    async def _restore_bucket(self, wanted: buckets.Bucket, head: Head | None, asked: Import) -> Result:
+    async def _restore_bucket(self, wanted: buckets.Bucket, head: Head | None, asked: Import) -> RestoreResult:
         token = self._random.token()
         if head is None:
             wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
@@ -183,7 +183,7 @@ class ConfigurationAdmin:
             await write_bucket(self._node, wanted, token)
         return _result(head)
 
-    async def _restore_register(self, path: str, head: Head | None, asked: Import) -> Result:
+    async def _restore_register(self, path: str, head: Head | None, asked: Import) -> RestoreResult:
         saved = asked.backup.registers[path]
         if head is not None and self._opened(await self._saved(path, head)) == self._opened(saved):
             return "same"
@@ -214,7 +214,7 @@ class ConfigurationAdmin:
         return Saved(head.attributes, await whole_body(self._node, path, head))
 
 
-def _result(found: Head | None) -> Result:
+def _result(found: Head | None) -> RestoreResult:
     return "created" if found is None else "replaced"
 
 

@@ -14,9 +14,9 @@ import msgspec
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.access.arns import account_id
 from impl.access.credentials import Identity
 from impl.access.iam.directory import Directory
+from impl.access.names import account_id
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
 from impl.background import Job

@@ -28,7 +28,7 @@ class Release(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seq: Seq
 
 
-class Keys(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class KeyRange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The keys of a bucket that begin with `prefix`; `after` is the `next_after` of the page before."""
 
     bucket: str
@@ -36,7 +36,7 @@ class Keys(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     after: str | None = None
 
 
-class Restore(Keys, frozen=True, kw_only=True):
+class Restore(KeyRange, frozen=True, kw_only=True):
     """Give keys the versions that they had at the sequence number `at`."""
 
     at: Seq
@@ -92,7 +92,7 @@ class LogAdmin:
         return await self._log().objects.restore(prefix, asked.at, asked.after, asked.dry_run, self._rotation.renewed)
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
-    async def rehydrate(self, asked: Keys) -> Rehydrated:
+    async def rehydrate(self, asked: KeyRange) -> Rehydrated:
         """Take a page of objects back into this node's hot tier. Go on from `next_after` until that is null."""
         return await self._log().objects.rehydrate(await self._prefix(asked), asked.after)
 
@@ -127,7 +127,7 @@ class LogAdmin:
                         "give it to an account of root keys first"
                     )
 
-    async def _prefix(self, asked: Keys) -> str:
+    async def _prefix(self, asked: KeyRange) -> str:
         await self._buckets.require(asked.bucket)
         if not self._log().tier.settings.decides(f"{asked.bucket}/"):
             raise InvalidArgument(f"the bucket {asked.bucket} is not among log.buckets, so it has no log")

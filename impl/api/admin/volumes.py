@@ -98,7 +98,7 @@ class SnapshotView(msgspec.Struct, frozen=True):
     created_ms: int
 
 
-class Traffic(msgspec.Struct, frozen=True):
+class VolumeTraffic(msgspec.Struct, frozen=True):
     """The requests of one kind: how many succeeded, with their bytes and seconds together; and how many failed."""
 
     requests: int
@@ -110,7 +110,7 @@ class Traffic(msgspec.Struct, frozen=True):
 class VolumeStatistics(msgspec.Struct, frozen=True):
     """What one node has served of a volume since it started."""
 
-    operations: dict[str, Traffic]
+    operations: dict[str, VolumeTraffic]
     throttled_s: float
 
 
@@ -205,7 +205,7 @@ class VolumesAdmin:
             return VolumeStatistics({}, 0.0)
         times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
         operations = {
-            kind: Traffic(sum(of.buckets), meter.size_bytes[kind], of.total, meter.errors[kind])
+            kind: VolumeTraffic(sum(of.buckets), meter.size_bytes[kind], of.total, meter.errors[kind])
             for kind, of in times.items()
         }
         return VolumeStatistics(operations, meter.throttled_s)

@@ -1,10 +1,14 @@
-"""What the block protocols share: a listening port, and connections with a bounded number of requests in progress."""
+"""What the block protocols share: a listening port, connections with a bounded number of requests, and transfers.
+
+A transfer is the data of a write that a target has asked for with "ready to transfer" (R2T), in iSCSI and NVMe/TCP.
+"""
 
 import asyncio
 import socket
 import struct
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 import structlog
@@ -36,8 +40,10 @@ ANONYMOUS: Final = "anonymous"
 
 log = structlog.get_logger(__name__)
 
+TAGS: Final = 2**16
 
-class Violation(Exception):
+
+class ProtocolViolation(Exception):
     """The client has broken the protocol, or failed to authenticate; its connection is closed."""
 
 
@@ -118,7 +124,7 @@ class Connection:
         """Run a request beside the others. If it raises, the connection ends. Raises Violation if the tag is in use."""
         if tag in self.requests and not self.requests[tag].done():
             request.close()
-            raise Violation(f"the tag {tag:#x} belongs to a request in progress")
+            raise ProtocolViolation(f"the tag {tag:#x} belongs to a request in progress")
 
         def ended(task: asyncio.Task[None]) -> None:
             if self.requests.get(tag) is task:
@@ -223,7 +229,60 @@ def _keep_alive(connected: socket.socket) -> None:
 def _report(error: BaseException) -> None:
     if isinstance(error, asyncio.IncompleteReadError | ConnectionError):
         return
-    if isinstance(error, Violation | AmberioError | OSError | struct.error):
+    if isinstance(error, ProtocolViolation | AmberioError | OSError | struct.error):
         log.warning("a block client was disconnected", reason=str(error) or type(error).__name__)
     else:
         log.error("a block connection went wrong", exc_info=error)
+
+
+class Misnumbered(Exception):
+    """All bytes of a transfer have come, but the numbers of its pieces are not 0, 1, 2…"""
+
+
+@dataclass
+class _Transfer:
+    offset: int
+    end: int
+    whole: asyncio.Future[bytes] = field(default_factory=asyncio.Future)
+    content: bytearray = field(default_factory=bytearray)
+    pieces: int = 0
+    is_misnumbered: bool = False
+
+
+class Transfers:
+    """The open transfers of one connection, by their tags."""
+
+    def __init__(self) -> None:
+        self._open: dict[int, _Transfer] = {}
+        self._last_tag = 0
+
+    @contextmanager
+    def expect(self, offset: int, size_bytes: int) -> Iterator[tuple[int, Awaitable[bytes]]]:
+        """Open a transfer of a command's data. Yields its tag, and its bytes once all have come, or Misnumbered."""
+        later = ((self._last_tag + step) % TAGS for step in range(1, TAGS))
+        tag = self._last_tag = next(each for each in later if each not in self._open)
+        self._open[tag] = _Transfer(offset, offset + size_bytes)
+        try:
+            yield tag, self._open[tag].whole
+        finally:
+            del self._open[tag]
+
+    def arrived(self, tag: int, offset: int, piece: bytes, number: int | None = None) -> None:
+        """Take a piece, unless its command was aborted. Raises Violation if it is not the next one."""
+        transfer = self._open.get(tag)
+        if transfer is None or transfer.whole.done():
+            return
+        if offset != transfer.offset or offset + len(piece) > transfer.end:
+            raise ProtocolViolation(
+                f"data out of sequence: {len(piece)} bytes at {offset}, where {transfer.offset} is next"
+            )
+        transfer.content += piece
+        transfer.offset += len(piece)
+        transfer.is_misnumbered |= number not in (None, transfer.pieces)
+        transfer.pieces += 1
+        if transfer.offset < transfer.end:
+            return
+        if transfer.is_misnumbered:
+            transfer.whole.set_exception(Misnumbered())
+        else:
+            transfer.whole.set_result(bytes(transfer.content))

@@ -19,7 +19,7 @@ from impl.api.grpc.statuses import Refused
 from impl.api.http.admission import InProgress
 from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
-from impl.api.s3.wire.error_responses import answer
+from impl.api.s3.wire.error_responses import describe
 from impl.client import CLIENT, is_account
 from impl.config.apis import GrpcSettings
 from impl.errors import AmberioError
@@ -141,7 +141,7 @@ def _refusal(call: Call, error: Exception) -> Refused:
         return error
     if not isinstance(error, AmberioError):
         log.error("gRPC call failed", method=call.name, request_id=call.request_id, exc_info=error)
-    reply = answer(error)
+    reply = describe(error)
     return Refused(reply.status, reply.code, reply.message, dict(reply.headers))
 
 

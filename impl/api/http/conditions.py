@@ -67,16 +67,16 @@ def _etags(header: str, text: str) -> list[tuple[bool, str]]:
     return found
 
 
-Verdict = Literal["serve", "not_modified", "failed"]
+ConditionResult = Literal["serve", "not_modified", "failed"]
 
 
-def read_verdict(
+def evaluate_read(
     head: Head,
     if_match: str | None,
     if_none_match: str | None,
     if_modified_since: str | None,
     if_unmodified_since: str | None,
-) -> Verdict:
+) -> ConditionResult:
     """RFC 9110 section 13.2.2, for GET or HEAD of a live head. If-Match compares strongly, If-None-Match weakly."""
     if if_match is not None:
         if if_match.strip() != "*" and (False, head.etag) not in _etags("If-Match", if_match):

@@ -9,14 +9,14 @@ import structlog
 
 from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
-from impl.access.policy_conditions import Connection, Context, RequestProperties, Signature
+from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
 from impl.client import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 from impl.node.interface import Written
 from impl.request_scope import reserve
-from impl.services.outbox.entries import Origin
+from impl.services.outbox import Origin
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.replication import Stamp
 
@@ -123,7 +123,7 @@ class Request:
     ) -> RequestProperties:
         """What the conditions of policies can test. Every API gets it from here; only S3's actions need `signature`."""
         referer, user_agent = self.header(b"referer"), self.header(b"user-agent")
-        connection = Connection(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
+        connection = ConnectionProperties(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
         return RequestProperties(now_ms, region, connection, signature, parameters or {})
 
     def origin(self, stamp: Stamp | None = None) -> Origin:

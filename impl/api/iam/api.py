@@ -17,9 +17,9 @@ from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingA
 from impl.access.iam.records import Tenant
 from impl.api.http.exchange import JSON_TYPE, HeaderPairs, Request, Response, read_body
 from impl.api.iam import entities, sts, tenants
-from impl.api.iam.call import Call
-from impl.api.iam.operations import ROWS, check_not_narrowed, perform
-from impl.api.iam.wire import Parameters, Result, as_json, as_xml
+from impl.api.iam.call import IamCall
+from impl.api.iam.operations import ACTIONS, check_not_narrowed, perform
+from impl.api.iam.wire import IamResult, Parameters, as_json, as_xml
 from impl.api.s3.wire import error_responses
 from impl.errors import AmberioError, Overloaded
 from impl.node.interface import ObjectNode
@@ -31,7 +31,7 @@ BODY_BYTES_MAX: Final = 256 * 1024
 TRIES_MAX: Final = 64
 """How often a change is tried if other nodes keep changing the same account."""
 SERVICES: Final = (
-    dict.fromkeys(ROWS, "iam") | dict.fromkeys(sts.ACTIONS, "sts") | dict.fromkeys(tenants.ACTIONS, "admin")
+    dict.fromkeys(ACTIONS, "iam") | dict.fromkeys(sts.ACTIONS, "sts") | dict.fromkeys(tenants.ACTIONS, "admin")
 )
 """The prefix of each action in policies."""
 
@@ -73,7 +73,7 @@ class IamApi:
             return _answer(request, 200, as_json(result or {}))
         return _answer(request, 200, as_xml(_endpoint(name), f"{name}Response", whole))
 
-    async def run(self, call: Call) -> Result | None:
+    async def run(self, call: IamCall) -> IamResult | None:
         """Carry out an authenticated call, on the current state of its account."""
         if call.identity.anonymous:
             return await self._perform(call)
@@ -93,7 +93,7 @@ class IamApi:
                     return result
         raise Overloaded(f"the account {account} is being changed too often; try again")
 
-    async def _call(self, request: Request, name: str, parameters: Parameters, body: bytes) -> Call:
+    async def _call(self, request: Request, name: str, parameters: Parameters, body: bytes) -> IamCall:
         if name not in SERVICES:
             raise InvalidAction(f"The action {name[:80]} is not offered here.")
         request.operation = f"{_endpoint(name)}_{re.sub('(?<=[a-z])(?=[A-Z])|(?<=.)(?=[A-Z][a-z])', '_', name).lower()}"
@@ -106,12 +106,12 @@ class IamApi:
         request.signed_by(identity)
         properties = request.properties(now_s * 1000, self._verifier.region)
         action, random = f"{SERVICES[name]}:{name}", self._directory.random
-        return Call(action, identity, properties, parameters, Account(identity.owner), random, self._issuers)
+        return IamCall(action, identity, properties, parameters, Account(identity.owner), random, self._issuers)
 
-    async def _perform(self, call: Call) -> Result | None:
+    async def _perform(self, call: IamCall) -> IamResult | None:
         service, _, name = call.action.partition(":")
         if service == "iam":
-            result = perform(ROWS[name], _as_tenant(call) if call.parameters.text("Tenant", "") else call)
+            result = perform(ACTIONS[name], _as_tenant(call) if call.parameters.text("Tenant", "") else call)
             if name in entities.SETTING_TRUST:
                 await entities.bind_trust(call, self._directory.stored_account)
             return result
@@ -125,7 +125,7 @@ class IamApi:
         return result
 
 
-def _account_of(call: Call) -> str:
+def _account_of(call: IamCall) -> str:
     """The account that a call reads or changes. Only operators get as far as the queue of another one."""
     if call.action.startswith("admin:") and call.action != "admin:ListTenants":
         call.require("*")
@@ -136,7 +136,7 @@ def _account_of(call: Call) -> str:
     return call.identity.owner
 
 
-def _as_tenant(call: Call) -> Call:
+def _as_tenant(call: IamCall) -> IamCall:
     """An operator's call with our parameter Tenant, as if the tenant itself had made it."""
     call.require("*", action="admin:ManageTenant")
     check_not_narrowed(call)
@@ -160,7 +160,7 @@ def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = (
 def _refusal(request: Request, name: str, error: AmberioError) -> Response:
     if isinstance(error, InvalidAccessKeyId | InvalidToken):
         error = InvalidClientTokenId("The security token included in the request is invalid.")
-    reply = error_responses.answer(error)
+    reply = error_responses.describe(error)
     request.error_code = reply.code
     fault = {"Type": "Sender" if reply.status < 500 else "Receiver", "Code": reply.code, "Message": reply.message}
     whole = {"Error": fault, "RequestId": request.request_id}

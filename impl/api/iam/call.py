@@ -7,14 +7,14 @@ from functools import cached_property
 from typing import Final, TypeVar
 
 from impl.access import authorizer
-from impl.access.arns import iam_arn
 from impl.access.credentials import Identity
 from impl.access.iam.account import Account, Changes, place_of
 from impl.access.iam.errors import InvalidInput, LimitExceeded, MalformedPolicyDocument, NoSuchEntity
 from impl.access.iam.records import Entity, ManagedPolicy, PolicyHolder, Provider, Record, User
+from impl.access.names import iam_arn
 from impl.access.policy import Policy, parse_identity
 from impl.access.policy_conditions import Context, RequestProperties, of_requested_tags, of_tags
-from impl.api.iam.wire import Parameters, Result
+from impl.api.iam.wire import IamResult, Parameters
 from impl.environment import Random
 from impl.s3_errors import MalformedPolicy
 
@@ -28,7 +28,7 @@ NAMED_BY_ARN: Final[dict[type[Entity], str]] = {ManagedPolicy: "PolicyArn", Prov
 
 
 @dataclass
-class Call:
+class IamCall:
     """A call. `action` includes the service, as in policies. `changes` take effect together, or not at all."""
 
     action: str
@@ -109,12 +109,12 @@ class Call:
         ]
         return checked_tags(pairs)
 
-    def page(self, member: str, items: Iterable[tuple[str, T]], show: Callable[[T], object]) -> Result:
+    def page(self, member: str, items: Iterable[tuple[str, T]], show: Callable[[T], object]) -> IamResult:
         """The result of an action that lists one kind of thing."""
         found, paging = self.paged(items)
         return {member: [show(one) for one in found], **paging}
 
-    def paged(self, items: Iterable[tuple[str, T]]) -> tuple[list[T], Result]:
+    def paged(self, items: Iterable[tuple[str, T]]) -> tuple[list[T], IamResult]:
         """The requested page, and how to go on. Each item comes with a unique name, by which they are sorted."""
         marker, most = self.parameters.text("Marker", ""), self.parameters.number("MaxItems", PAGE_DEFAULT, 1, PAGE_MAX)
         rest = sorted((item for item in items if item[0] > marker), key=lambda item: item[0])
@@ -138,7 +138,7 @@ class Call:
 
 
 def items_of(entities: Iterable[E]) -> list[tuple[str, E]]:
-    """Entities as items for `Call.page`."""
+    """Entities as items for `IamCall.page`."""
     return [(f"{entity.name.lower()}!{entity.unique_id}", entity) for entity in entities]
 
 
@@ -174,7 +174,7 @@ def checked_tags(pairs: Sequence[tuple[str, str]]) -> dict[str, str]:
     return dict(pairs)
 
 
-def requested_tags(call: Call) -> Context:
+def requested_tags(call: IamCall) -> Context:
     """The condition keys for the tags that a call sets."""
     return of_requested_tags(call.tags())
 

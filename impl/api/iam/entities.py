@@ -5,16 +5,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.access.arns import account_id, iam_arn
 from impl.access.iam.account import Account
 from impl.access.iam.bindings import FindAccount, bind
 from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists, MalformedPolicyDocument
 from impl.access.iam.records import Entity, Group, ManagedPolicy, PolicyHolder, Role, User
+from impl.access.names import account_id, iam_arn
 from impl.access.policy import parse_trust
 from impl.api.iam import shapes
-from impl.api.iam.call import TAGS_MAX, Call, E, check_quota, check_size, items_of, keys_of_entity
+from impl.api.iam.call import TAGS_MAX, E, IamCall, check_quota, check_size, items_of, keys_of_entity
 from impl.api.iam.keys import keys_of
-from impl.api.iam.wire import Result, date
+from impl.api.iam.wire import IamResult, date
 from impl.s3_errors import MalformedPolicy
 
 GROUPS_PER_USER_MAX: Final = 10
@@ -24,42 +24,42 @@ SESSION_S_RANGE: Final = (3600, 12 * 3600)
 """What a role's longest session can be set to."""
 
 
-def new(call: Call, kind: type[E]) -> E:
+def new(call: IamCall, kind: type[E]) -> E:
     """An entity with the requested name, and nothing else yet. Raises EntityAlreadyExists."""
     name = call.name(kind)
     _check_free(call, kind, name)
     return kind(name=name, created_s=call.now_s, unique_id=kind.id_prefix + call.random.token()[-17:].upper())
 
 
-def created(call: Call, entity: Entity) -> Result:
+def created(call: IamCall, entity: Entity) -> IamResult:
     """Store a new entity at the requested path, and describe it."""
     entity = replace(entity, path=call.parameters.text("Path", "/"))
     call.put(entity)
     return {entity.kind.title(): shapes.whole(call, entity)}
 
 
-def create_user(call: Call) -> Result:
+def create_user(call: IamCall) -> IamResult:
     """CreateUser."""
     return created(call, replace(new(call, User), tags=call.tags(), boundary=_boundary(call)))
 
 
-def create_group(call: Call) -> Result:
+def create_group(call: IamCall) -> IamResult:
     """CreateGroup."""
     return created(call, new(call, Group))
 
 
-def create_role(call: Call) -> Result:
+def create_role(call: IamCall) -> IamResult:
     """CreateRole."""
     role, trust = _configured(call, new(call, Role)), _trust(call, "AssumeRolePolicyDocument")
     return created(call, replace(role, tags=call.tags(), boundary=_boundary(call), trust=trust))
 
 
-def get(kind: type[Entity], call: Call) -> Result:
+def get(kind: type[Entity], call: IamCall) -> IamResult:
     """GetRole, GetPolicy."""
     return {kind.kind.title(): shapes.whole(call, call.entity(kind))}
 
 
-def get_user(call: Call) -> Result:
+def get_user(call: IamCall) -> IamResult:
     """GetUser; for a key of the account itself, the account."""
     user, name = call.user(), call.account.name
     if user is None:
@@ -67,19 +67,19 @@ def get_user(call: Call) -> Result:
     return {"User": shapes.whole(call, user)}
 
 
-def get_group(call: Call) -> Result:
+def get_group(call: IamCall) -> IamResult:
     """GetGroup, with a page of its users."""
     group = call.entity(Group)
     users = call.page("Users", items_of(_members(call, group)), partial(shapes.listed, call))
     return {"Group": shapes.whole(call, group), **users}
 
 
-def list_all(kind: type[Entity], call: Call) -> Result:
+def list_all(kind: type[Entity], call: IamCall) -> IamResult:
     """ListUsers, ListGroups, ListRoles."""
     return call.page(f"{kind.kind.title()}s", call.below_prefix(call.account.every(kind)), partial(shapes.listed, call))
 
 
-def delete(kind: type[PolicyHolder], call: Call) -> None:
+def delete(kind: type[PolicyHolder], call: IamCall) -> None:
     """DeleteUser, DeleteGroup, DeleteRole. Raises DeleteConflict while anything belongs to the entity."""
     holder = call.entity(kind)
     left = {"detach all policies": bool(holder.attached), "delete policies": bool(holder.inline)}
@@ -92,7 +92,7 @@ def delete(kind: type[PolicyHolder], call: Call) -> None:
     call.delete(holder)
 
 
-def update_user(call: Call) -> None:
+def update_user(call: IamCall) -> None:
     """UpdateUser: its keys stay valid."""
     user = call.entity(User)
     name = _rename(call, user)
@@ -100,7 +100,7 @@ def update_user(call: Call) -> None:
         call.put(replace(key, user=name))
 
 
-def update_group(call: Call) -> None:
+def update_group(call: IamCall) -> None:
     """UpdateGroup: its users stay in it."""
     group = call.entity(Group)
     name = _rename(call, group)
@@ -108,25 +108,25 @@ def update_group(call: Call) -> None:
         call.put(replace(user, groups=tuple(name if each == group.name else each for each in user.groups)))
 
 
-def update_role(call: Call) -> Result:
+def update_role(call: IamCall) -> IamResult:
     """UpdateRole."""
     call.put(_configured(call, call.entity(Role)))
     return {}
 
 
-def update_description(call: Call) -> Result:
+def update_description(call: IamCall) -> IamResult:
     """UpdateRoleDescription."""
     role = replace(call.entity(Role), description=call.parameters.text("Description"))
     call.put(role)
     return {"Role": shapes.whole(call, role)}
 
 
-def update_trust(call: Call) -> None:
+def update_trust(call: IamCall) -> None:
     """UpdateAssumeRolePolicy."""
     call.put(replace(call.entity(Role), trust=_trust(call, "PolicyDocument")))
 
 
-async def bind_trust(call: Call, find_other: FindAccount) -> None:
+async def bind_trust(call: IamCall, find_other: FindAccount) -> None:
     """Complete an action of SETTING_TRUST: bind the principals of the new policy. Raises MalformedPolicyDocument."""
     own = call.account.changed(call.changes)
     role = own.get(Role, call.name(Role))
@@ -140,7 +140,7 @@ async def bind_trust(call: Call, find_other: FindAccount) -> None:
         raise MalformedPolicyDocument(str(error)) from None
 
 
-def add_to_group(call: Call) -> None:
+def add_to_group(call: IamCall) -> None:
     """AddUserToGroup."""
     group, user = call.entity(Group), call.entity(User)
     groups = tuple(dict.fromkeys((*user.groups, group.name)))
@@ -148,19 +148,19 @@ def add_to_group(call: Call) -> None:
     call.put(replace(user, groups=groups))
 
 
-def remove_from_group(call: Call) -> None:
+def remove_from_group(call: IamCall) -> None:
     """RemoveUserFromGroup."""
     group, user = call.entity(Group), call.entity(User)
     call.put(replace(user, groups=tuple(name for name in user.groups if name != group.name)))
 
 
-def list_groups_of_user(call: Call) -> Result:
+def list_groups_of_user(call: IamCall) -> IamResult:
     """ListGroupsForUser."""
     groups = (call.account.get(Group, name) for name in call.entity(User).groups)
     return call.page("Groups", items_of(groups), partial(shapes.listed, call))
 
 
-def tag(kind: type[Entity], call: Call) -> None:
+def tag(kind: type[Entity], call: IamCall) -> None:
     """TagUser and its like."""
     entity, added = call.entity(kind), call.tags()
     tags = _tags_without(entity, *added) | added
@@ -168,23 +168,23 @@ def tag(kind: type[Entity], call: Call) -> None:
     call.put(replace(entity, tags=tags))
 
 
-def untag(kind: type[Entity], call: Call) -> None:
+def untag(kind: type[Entity], call: IamCall) -> None:
     """UntagUser and its like."""
     entity = call.entity(kind)
     call.put(replace(entity, tags=_tags_without(entity, *call.parameters.texts("TagKeys"))))
 
 
-def list_tags(kind: type[Entity], call: Call) -> Result:
+def list_tags(kind: type[Entity], call: IamCall) -> IamResult:
     """ListUserTags and its like."""
     return call.page("Tags", ((each["Key"], each) for each in shapes.tags(call.entity(kind))), dict)
 
 
-def _check_free(call: Call, kind: type[Entity], name: str) -> None:
+def _check_free(call: IamCall, kind: type[Entity], name: str) -> None:
     if call.account.find(kind, name) is not None:
         raise EntityAlreadyExists(f"{kind.kind.capitalize()} with name {name} already exists.")
 
 
-def _rename(call: Call, entity: Entity) -> str:
+def _rename(call: IamCall, entity: Entity) -> str:
     """Returns the new name. Policies name entities by ARN, so the caller needs the right for the new one, too."""
     name = call.parameters.text(f"New{entity.kind.title()}Name", entity.name)
     renamed = replace(entity, name=name, path=call.parameters.text("NewPath", entity.path))
@@ -196,22 +196,22 @@ def _rename(call: Call, entity: Entity) -> str:
     return name
 
 
-def _members(call: Call, group: Group) -> list[User]:
+def _members(call: IamCall, group: Group) -> list[User]:
     return [user for user in call.account.every(User) if group.name in user.groups]
 
 
-def _boundary(call: Call) -> str:
+def _boundary(call: IamCall) -> str:
     arn = call.parameters.text("PermissionsBoundary", "")
     return arn and call.account.arn(call.at(ManagedPolicy, arn))
 
 
-def _trust(call: Call, parameter: str) -> str:
+def _trust(call: IamCall, parameter: str) -> str:
     document = call.document(parameter, parse_trust)
     check_size("ACLSizePerRole", [document], TRUST_CHARS_MAX)
     return document
 
 
-def _configured(call: Call, role: Role) -> Role:
+def _configured(call: IamCall, role: Role) -> Role:
     longest_s = call.parameters.number("MaxSessionDuration", role.session_s_max, *SESSION_S_RANGE)
     return replace(role, description=call.parameters.text("Description", role.description), session_s_max=longest_s)
 

@@ -8,28 +8,28 @@ from impl.access.iam.account import new_key_id
 from impl.access.iam.errors import InvalidInput, NoSuchEntity
 from impl.access.iam.records import AccessKey, Tenant, User
 from impl.api.iam import shapes
-from impl.api.iam.call import Call, check_quota, check_size
-from impl.api.iam.wire import Result
+from impl.api.iam.call import IamCall, check_quota, check_size
+from impl.api.iam.wire import IamResult
 from impl.errors import Overloaded
 
 KEYS_PER_USER_MAX: Final = 2
 LIMIT_CHARS_MAX: Final = 2048
 
 
-def keys_of(call: Call, user: User | None) -> list[AccessKey]:
+def keys_of(call: IamCall, user: User | None) -> list[AccessKey]:
     """The keys of a user, or of the account itself."""
     name = "" if user is None else user.name
     return [key for key in call.account.every(AccessKey) if key.user == name]
 
 
-def limiting_policy(call: Call) -> str:
+def limiting_policy(call: IamCall) -> str:
     """The parameter Policy, which limits a key or a session; "" if there is none."""
     document = call.parameters.text("Policy", "") and call.document("Policy")
     check_size("PolicySize", [document], LIMIT_CHARS_MAX)
     return document
 
 
-def add(call: Call, user: User | None, policy: str = "") -> Result:
+def add(call: IamCall, user: User | None, policy: str = "") -> IamResult:
     """Create a key, and describe it with its secret, which is never shown again."""
     key_id = new_key_id("AKIA", call.account.name, call.random.token())
     if call.account.find(AccessKey, key_id) is not None:
@@ -41,7 +41,7 @@ def add(call: Call, user: User | None, policy: str = "") -> Result:
     return {"AccessKey": {**shapes.access_key(key), "SecretAccessKey": call.account.secret_of(key)}}
 
 
-def create(call: Call) -> Result:
+def create(call: IamCall) -> IamResult:
     """CreateAccessKey."""
     user = call.user()
     if user is None and call.account.find(Tenant, call.account.name) is None:
@@ -49,22 +49,22 @@ def create(call: Call) -> Result:
     return add(call, user, limiting_policy(call))
 
 
-def list_all(call: Call) -> Result:
+def list_all(call: IamCall) -> IamResult:
     """ListAccessKeys."""
     return call.page("AccessKeyMetadata", ((key.name, key) for key in keys_of(call, call.user())), shapes.access_key)
 
 
-def update(call: Call) -> None:
+def update(call: IamCall) -> None:
     """UpdateAccessKey."""
     call.put(replace(_named(call), is_active=call.parameters.text("Status") == "Active"))
 
 
-def delete(call: Call) -> None:
+def delete(call: IamCall) -> None:
     """DeleteAccessKey."""
     call.delete(_named(call))
 
 
-def _named(call: Call) -> AccessKey:
+def _named(call: IamCall) -> AccessKey:
     """The key in the call, which must belong to the user that the call was authorised for."""
     key_id = call.parameters.text("AccessKeyId")
     for key in keys_of(call, call.user()):

@@ -5,19 +5,19 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.access.iam.built_in import BUILT_IN
+from impl.access.iam.account import BUILT_IN
 from impl.access.iam.errors import DeleteConflict, NoSuchEntity
 from impl.access.iam.records import Group, ManagedPolicy, PolicyHolder, PolicyVersion, Role, User
 from impl.api.iam import entities, shapes
-from impl.api.iam.call import Call, check_quota, check_size
-from impl.api.iam.wire import Result
+from impl.api.iam.call import IamCall, check_quota, check_size
+from impl.api.iam.wire import IamResult
 
 ATTACHED_MAX: Final = 10
 VERSIONS_MAX: Final = 5
 MANAGED_CHARS_MAX: Final = 6144
 
 
-def put_inline(kind: type[PolicyHolder], call: Call) -> None:
+def put_inline(kind: type[PolicyHolder], call: IamCall) -> None:
     """PutUserPolicy and its like."""
     holder = call.entity(kind)
     inline = holder.inline | {call.parameters.text("PolicyName"): call.document("PolicyDocument")}
@@ -25,24 +25,24 @@ def put_inline(kind: type[PolicyHolder], call: Call) -> None:
     call.put(replace(holder, inline=inline))
 
 
-def get_inline(kind: type[PolicyHolder], call: Call) -> Result:
+def get_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
     """GetUserPolicy and its like."""
     holder, name = _inline(kind, call)
     return {f"{kind.kind.title()}Name": holder.name, "PolicyName": name, "PolicyDocument": holder.inline[name]}
 
 
-def delete_inline(kind: type[PolicyHolder], call: Call) -> None:
+def delete_inline(kind: type[PolicyHolder], call: IamCall) -> None:
     """DeleteUserPolicy and its like."""
     holder, gone = _inline(kind, call)
     call.put(replace(holder, inline={name: text for name, text in holder.inline.items() if name != gone}))
 
 
-def list_inline(kind: type[PolicyHolder], call: Call) -> Result:
+def list_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
     """ListUserPolicies and its like."""
     return call.page("PolicyNames", ((name, name) for name in call.entity(kind).inline), str)
 
 
-def attach(kind: type[PolicyHolder], call: Call) -> None:
+def attach(kind: type[PolicyHolder], call: IamCall) -> None:
     """AttachUserPolicy and its like."""
     holder = call.entity(kind)
     attached = tuple(dict.fromkeys((*holder.attached, call.account.arn(call.entity(ManagedPolicy)))))
@@ -50,7 +50,7 @@ def attach(kind: type[PolicyHolder], call: Call) -> None:
     call.put(replace(holder, attached=attached))
 
 
-def detach(kind: type[PolicyHolder], call: Call) -> None:
+def detach(kind: type[PolicyHolder], call: IamCall) -> None:
     """DetachUserPolicy and its like."""
     holder, gone = call.entity(kind), call.parameters.text("PolicyArn")
     if gone not in holder.attached:
@@ -58,30 +58,30 @@ def detach(kind: type[PolicyHolder], call: Call) -> None:
     call.put(replace(holder, attached=tuple(arn for arn in holder.attached if arn != gone)))
 
 
-def list_attached(kind: type[PolicyHolder], call: Call) -> Result:
+def list_attached(kind: type[PolicyHolder], call: IamCall) -> IamResult:
     """ListAttachedUserPolicies and its like."""
     found = call.below_prefix(call.at(ManagedPolicy, arn) for arn in call.entity(kind).attached)
     return call.page("AttachedPolicies", found, lambda policy: shapes.attached(call.account.arn(policy)))
 
 
-def put_boundary(kind: type[PolicyHolder], call: Call) -> None:
+def put_boundary(kind: type[PolicyHolder], call: IamCall) -> None:
     """PutUserPermissionsBoundary, PutRolePermissionsBoundary."""
     policy = call.at(ManagedPolicy, call.parameters.text("PermissionsBoundary"))
     call.put(replace(call.entity(kind), boundary=call.account.arn(policy)))
 
 
-def delete_boundary(kind: type[PolicyHolder], call: Call) -> None:
+def delete_boundary(kind: type[PolicyHolder], call: IamCall) -> None:
     """DeleteUserPermissionsBoundary, DeleteRolePermissionsBoundary."""
     call.put(replace(call.entity(kind), boundary=""))
 
 
-def create(call: Call) -> Result:
+def create(call: IamCall) -> IamResult:
     """CreatePolicy."""
     policy = replace(entities.new(call, ManagedPolicy), versions={"v1": _new_version(call)}, tags=call.tags())
     return entities.created(call, replace(policy, description=call.parameters.text("Description", "")))
 
 
-def delete(call: Call) -> None:
+def delete(call: IamCall) -> None:
     """DeletePolicy. Raises DeleteConflict while it is in use, or has several versions."""
     policy = call.entity(ManagedPolicy)
     if _is_used(call, policy, ""):
@@ -91,7 +91,7 @@ def delete(call: Call) -> None:
     call.delete(policy)
 
 
-def list_all(call: Call) -> Result:
+def list_all(call: IamCall) -> IamResult:
     """ListPolicies."""
     scope, usage = call.parameters.text("Scope", "All"), call.parameters.text("PolicyUsageFilter", "")
     found = [*BUILT_IN.values(), *call.account.every(ManagedPolicy)]
@@ -101,7 +101,7 @@ def list_all(call: Call) -> Result:
     return call.page("Policies", call.below_prefix(found), partial(shapes.listed, call))
 
 
-def list_holders(call: Call) -> Result:
+def list_holders(call: IamCall) -> IamResult:
     """ListEntitiesForPolicy."""
     arn = call.account.arn(call.entity(ManagedPolicy))
     only, usage = call.parameters.text("EntityFilter", ""), call.parameters.text("PolicyUsageFilter", "")
@@ -117,7 +117,7 @@ def list_holders(call: Call) -> Result:
     return {**found, **paging}
 
 
-def create_version(call: Call) -> Result:
+def create_version(call: IamCall) -> IamResult:
     """CreatePolicyVersion."""
     policy = call.entity(ManagedPolicy)
     version_id = f"v{policy.versions_made + 1}"
@@ -132,25 +132,25 @@ def create_version(call: Call) -> Result:
     return {"PolicyVersion": shapes.version(policy, version_id)}
 
 
-def get_version(call: Call) -> Result:
+def get_version(call: IamCall) -> IamResult:
     """GetPolicyVersion."""
     return {"PolicyVersion": shapes.version(*_version(call), with_document=True)}
 
 
-def list_versions(call: Call) -> Result:
+def list_versions(call: IamCall) -> IamResult:
     """ListPolicyVersions, newest first."""
     policy = call.entity(ManagedPolicy)
     items = ((str(position), version_id) for position, version_id in enumerate(reversed(policy.versions)))
     return call.page("Versions", items, partial(shapes.version, policy))
 
 
-def set_default_version(call: Call) -> None:
+def set_default_version(call: IamCall) -> None:
     """SetDefaultPolicyVersion."""
     policy, version_id = _version(call)
     call.put(replace(policy, default=version_id))
 
 
-def delete_version(call: Call) -> None:
+def delete_version(call: IamCall) -> None:
     """DeletePolicyVersion."""
     policy, gone = _version(call)
     if gone == policy.default:
@@ -158,27 +158,27 @@ def delete_version(call: Call) -> None:
     call.put(replace(policy, versions={name: one for name, one in policy.versions.items() if name != gone}))
 
 
-def _inline(kind: type[PolicyHolder], call: Call) -> tuple[PolicyHolder, str]:
+def _inline(kind: type[PolicyHolder], call: IamCall) -> tuple[PolicyHolder, str]:
     holder, name = call.entity(kind), call.parameters.text("PolicyName")
     if name not in holder.inline:
         raise NoSuchEntity(f"The {kind.kind} policy with name {name} cannot be found.")
     return holder, name
 
 
-def _version(call: Call) -> tuple[ManagedPolicy, str]:
+def _version(call: IamCall) -> tuple[ManagedPolicy, str]:
     policy, version_id = call.entity(ManagedPolicy), call.parameters.text("VersionId")
     if version_id not in policy.versions:
         raise NoSuchEntity(f"Policy {policy.name} has no version {version_id}.")
     return policy, version_id
 
 
-def _new_version(call: Call) -> PolicyVersion:
+def _new_version(call: IamCall) -> PolicyVersion:
     document = call.document("PolicyDocument")
     check_size("PolicySize", [document], MANAGED_CHARS_MAX)
     return PolicyVersion(document, call.now_s)
 
 
-def _is_used(call: Call, policy: ManagedPolicy, usage: str) -> bool:
+def _is_used(call: IamCall, policy: ManagedPolicy, usage: str) -> bool:
     arn = call.account.arn(policy)
     return _fits(usage, arn in call.attachments, arn in call.boundaries)
 

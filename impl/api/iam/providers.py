@@ -7,14 +7,14 @@ from msgspec.structs import replace
 from impl.access.iam.errors import InvalidInput
 from impl.access.iam.records import Provider
 from impl.api.iam import entities, shapes
-from impl.api.iam.call import Call, check_quota
-from impl.api.iam.wire import Result, date
+from impl.api.iam.call import IamCall, check_quota
+from impl.api.iam.wire import IamResult, date
 
 CLIENTS_MAX: Final = 100
 THUMBPRINTS_MAX: Final = 5
 
 
-def create(call: Call) -> Result:
+def create(call: IamCall) -> IamResult:
     """CreateOpenIDConnectProvider."""
     url = call.parameters.text("Url")
     if url not in call.issuers:
@@ -24,7 +24,7 @@ def create(call: Call) -> Result:
     return {"OpenIDConnectProviderArn": call.account.arn(provider), "Tags": shapes.tags(provider) or None}
 
 
-def get(call: Call) -> Result:
+def get(call: IamCall) -> IamResult:
     """GetOpenIDConnectProvider."""
     provider = call.entity(Provider)
     return {
@@ -36,39 +36,39 @@ def get(call: Call) -> Result:
     }
 
 
-def list_all(call: Call) -> Result:
+def list_all(call: IamCall) -> IamResult:
     """ListOpenIDConnectProviders."""
     return {"OpenIDConnectProviderList": [{"Arn": call.account.arn(one)} for one in call.account.every(Provider)]}
 
 
-def delete(call: Call) -> None:
+def delete(call: IamCall) -> None:
     """DeleteOpenIDConnectProvider, which ends the sessions that began with its tokens."""
     call.delete(call.entity(Provider))
 
 
-def add_client(call: Call) -> None:
+def add_client(call: IamCall) -> None:
     """AddClientIDToOpenIDConnectProvider."""
     provider = call.entity(Provider)
     _put_clients(call, provider, *provider.client_ids, call.parameters.text("ClientID"))
 
 
-def remove_client(call: Call) -> None:
+def remove_client(call: IamCall) -> None:
     """RemoveClientIDFromOpenIDConnectProvider."""
     provider, gone = call.entity(Provider), call.parameters.text("ClientID")
     _put_clients(call, provider, *(client for client in provider.client_ids if client != gone))
 
 
-def update_thumbprints(call: Call) -> None:
+def update_thumbprints(call: IamCall) -> None:
     """UpdateOpenIDConnectProviderThumbprint. They are only kept: an issuer needs a certificate that the node trusts."""
     call.put(replace(call.entity(Provider), thumbprints=_thumbprints(call)))
 
 
-def _put_clients(call: Call, provider: Provider, *clients: str) -> None:
+def _put_clients(call: IamCall, provider: Provider, *clients: str) -> None:
     check_quota("ClientIdsPerOpenIdConnectProvider", set(clients), CLIENTS_MAX)
     call.put(replace(provider, client_ids=tuple(dict.fromkeys(clients))))
 
 
-def _thumbprints(call: Call) -> tuple[str, ...]:
+def _thumbprints(call: IamCall) -> tuple[str, ...]:
     thumbprints = call.parameters.texts("ThumbprintList")
     check_quota("ThumbprintsPerOpenIdConnectProvider", thumbprints, THUMBPRINTS_MAX)
     return thumbprints

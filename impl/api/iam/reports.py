@@ -1,14 +1,14 @@
 """What IAM reports about a whole account, and the lists that are always empty here."""
 
-from impl.access.iam.built_in import BUILT_IN
+from impl.access.iam.account import BUILT_IN
 from impl.access.iam.errors import NoSuchEntity
 from impl.access.iam.records import Entity, Group, ManagedPolicy, PolicyHolder, Provider, Role, User
 from impl.api.iam import entities, keys, policies, shapes
-from impl.api.iam.call import Call, items_of
-from impl.api.iam.wire import Result
+from impl.api.iam.call import IamCall, items_of
+from impl.api.iam.wire import IamResult
 
 
-def summary(call: Call) -> Result:
+def summary(call: IamCall) -> IamResult:
     """GetAccountSummary."""
     kinds: dict[str, type[Entity]] = {
         "Users": User,
@@ -29,7 +29,7 @@ def summary(call: Call) -> Result:
     return {"SummaryMap": figures}
 
 
-def details(call: Call) -> Result:
+def details(call: IamCall) -> IamResult:
     """GetAccountAuthorizationDetails."""
     wanted = call.parameters.texts("Filter")
     built_in = [policy for arn, policy in BUILT_IN.items() if arn in call.attachments or arn in call.boundaries]
@@ -40,23 +40,23 @@ def details(call: Call) -> Result:
     return {**shown, **paging}
 
 
-def aliases(call: Call) -> Result:
+def aliases(call: IamCall) -> IamResult:
     """ListAccountAliases: the account's name."""
     return call.page("AccountAliases", [(call.account.name, call.account.name)], str)
 
 
-def nothing(member: str, call: Call) -> Result:
+def nothing(member: str, call: IamCall) -> IamResult:
     """Lists what cannot exist here. Terraform asks for these before it deletes a user or a role."""
     return call.page(member, (), str)
 
 
-def no_virtual_devices(call: Call) -> Result:
+def no_virtual_devices(call: IamCall) -> IamResult:
     """ListVirtualMFADevices, whatever their status."""
     call.parameters.text("AssignmentStatus", "")
     return nothing("VirtualMFADevices", call)
 
 
-def no_login_profile(call: Call) -> None:
+def no_login_profile(call: IamCall) -> None:
     """GetLoginProfile, DeleteLoginProfile: no user has a password."""
     raise NoSuchEntity(f"Login Profile for User {call.user_name()} cannot be found.")
 
@@ -67,7 +67,7 @@ def _filter_name(entity: Entity) -> str:
     return entity.kind.title()
 
 
-def _detail(call: Call, entity: Entity) -> Result:
+def _detail(call: IamCall, entity: Entity) -> IamResult:
     shape = dict(shapes.whole(call, entity))
     if isinstance(entity, ManagedPolicy):
         shape["PolicyVersionList"] = [shapes.version(entity, one, with_document=True) for one in entity.versions]

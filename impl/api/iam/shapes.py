@@ -1,11 +1,11 @@
 """Records as the structures of AWS's service model."""
 
 from impl.access.iam.records import AccessKey, Entity, ManagedPolicy, PolicyHolder, Role
-from impl.api.iam.call import Call
-from impl.api.iam.wire import Result, date
+from impl.api.iam.call import IamCall
+from impl.api.iam.wire import IamResult, date
 
 
-def listed(call: Call, entity: Entity) -> Result:
+def listed(call: IamCall, entity: Entity) -> IamResult:
     """A user, group, role or policy as lists show it."""
     arn = call.account.arn(entity)
     shape = {"Path": entity.path, **named(entity), "Arn": arn, "CreateDate": date(entity.created_s)}
@@ -27,7 +27,7 @@ def listed(call: Call, entity: Entity) -> Result:
     return shape
 
 
-def whole(call: Call, entity: Entity) -> Result:
+def whole(call: IamCall, entity: Entity) -> IamResult:
     """The same with its boundary and its tags."""
     shape = {**listed(call, entity), "Tags": tags(entity) or None}
     if isinstance(entity, PolicyHolder) and entity.boundary:
@@ -35,7 +35,7 @@ def whole(call: Call, entity: Entity) -> Result:
     return shape
 
 
-def named(entity: Entity) -> Result:
+def named(entity: Entity) -> IamResult:
     """Only its name and its id."""
     return {f"{entity.kind.title()}Name": entity.name, f"{entity.kind.title()}Id": entity.unique_id}
 
@@ -45,12 +45,12 @@ def tags(entity: Entity) -> list[dict[str, str]]:
     return [{"Key": key, "Value": value} for key, value in entity.tags.items()]
 
 
-def attached(arn: str) -> Result:
+def attached(arn: str) -> IamResult:
     """An attached policy."""
     return {"PolicyName": arn.rpartition("/")[2], "PolicyArn": arn}
 
 
-def version(policy: ManagedPolicy, version_id: str, with_document: bool = False) -> Result:
+def version(policy: ManagedPolicy, version_id: str, with_document: bool = False) -> IamResult:
     """A version of a managed policy."""
     return {
         "Document": policy.versions[version_id].document if with_document else None,
@@ -60,7 +60,7 @@ def version(policy: ManagedPolicy, version_id: str, with_document: bool = False)
     }
 
 
-def access_key(key: AccessKey) -> Result:
+def access_key(key: AccessKey) -> IamResult:
     """A key without its secret. `Policy` is our addition."""
     return {
         "UserName": key.user or None,

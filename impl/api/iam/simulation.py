@@ -9,17 +9,17 @@ from functools import partial
 from itertools import product
 from typing import Final
 
-from impl.access.arns import S3_ARN, iam_arn
 from impl.access.authorizer import is_own, request_of
 from impl.access.evaluator import Protection, evaluate
 from impl.access.iam import principals
 from impl.access.iam.errors import InvalidInput, NoSuchEntity
 from impl.access.iam.records import Group, Role, User
+from impl.access.names import S3_ARN, iam_arn
 from impl.access.policy import Decision, Policy, parse, parse_identity
 from impl.access.policy_conditions import Context, RequestProperties
 from impl.access.principal import BOUNDARY, Limit, Principal
-from impl.api.iam.call import Call, check_quota, parsed
-from impl.api.iam.wire import Result
+from impl.api.iam.call import IamCall, check_quota, parsed
+from impl.api.iam.wire import IamResult
 
 CASES_MAX: Final = 200
 POLICIES_MAX: Final = 10
@@ -27,7 +27,7 @@ WORK_BYTES_MAX: Final = 1024 * 1024
 """A simulation runs on the event loop, and may compare all its policies with each case and each value of a key."""
 
 
-def simulate(call: Call) -> Result:
+def simulate(call: IamCall) -> IamResult:
     """SimulatePrincipalPolicy, SimulateCustomPolicy."""
     parameters, principal = call.parameters, _principal(call)
     if boundary := _policies(call, "PermissionsBoundaryPolicyInputList"):
@@ -50,7 +50,7 @@ def simulate(call: Call) -> Result:
     return call.page("EvaluationResults", cases, result_of)
 
 
-def context_keys(call: Call) -> Result:
+def context_keys(call: IamCall) -> IamResult:
     """GetContextKeysForPrincipalPolicy, GetContextKeysForCustomPolicy."""
     statements = (statement for policy in _principal(call).all_policies for statement in policy.statements)
     return {"ContextKeyNames": sorted({key for statement in statements for key in statement.keys})}
@@ -62,7 +62,7 @@ def _check_work(policies: list[Policy], cases: int, known: Context) -> None:
         raise InvalidInput(f"{cases} cases and {values} values are too many for {size_bytes} bytes of policies.")
 
 
-def _principal(call: Call) -> Principal:
+def _principal(call: IamCall) -> Principal:
     given, is_operator = _policies(call, "PolicyInputList"), call.identity.principal.is_operator
     if call.action.endswith("CustomPolicy"):
         return Principal(call.account.name, "", frozenset(), {}, given, is_operator=is_operator)
@@ -74,7 +74,7 @@ def _principal(call: Call) -> Principal:
     return replace(principal, policies=(*(principal.policies or ()), *given))
 
 
-def _policies(call: Call, name: str) -> tuple[Policy, ...]:
+def _policies(call: IamCall, name: str) -> tuple[Policy, ...]:
     documents = call.parameters.texts(name)
     check_quota(name, documents, POLICIES_MAX)
     return tuple(parsed(parse_identity, text, f"{name}.{number}") for number, text in enumerate(documents, 1))
@@ -86,7 +86,7 @@ def _of_owner(arn: str) -> Context:
     return dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), match[1])
 
 
-def _context(call: Call) -> Context:
+def _context(call: IamCall) -> Context:
     known: dict[str, str | tuple[str, ...]] = {}
     for member in call.parameters.members("ContextEntries", ".ContextKeyName"):
         values = call.parameters.texts(f"{member}.ContextKeyValues")
@@ -97,7 +97,7 @@ def _context(call: Call) -> Context:
 
 def _result(
     principal: Principal, protection: Protection, properties: RequestProperties, case: tuple[str, str]
-) -> Result:
+) -> IamResult:
     action, resource = case
     request = request_of(principal, action, resource, principal.account, properties)
     verdict = evaluate(principal, request, protection if is_own(principal, action) else Protection(is_own=False))

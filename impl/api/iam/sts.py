@@ -1,14 +1,17 @@
-"""The actions of STS: sessions, who the caller is, and why a request was denied."""
+"""The actions of STS: sessions, who the caller is, and why a request was denied.
+
+Source: IAM User Guide, "Pass session tags in AWS STS" and "Monitor and control actions taken with assumed roles".
+"""
 
 import dataclasses
 import re
+from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.arns import account_id, sts_arn
 from impl.access.authorizer import not_authorized, request_of
 from impl.access.condition_keys import SESSION_CLAIMS
 from impl.access.denials import open_reference
@@ -18,20 +21,23 @@ from impl.access.iam.bindings import bound
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import (
     InvalidAuthorizationMessageException,
+    InvalidIdentityToken,
+    InvalidInput,
+    LimitExceeded,
     MalformedPolicyDocument,
     ValidationError,
 )
 from impl.access.iam.principals import named_session
 from impl.access.iam.records import ManagedPolicy, Role
-from impl.access.iam.sessions import Reference, Session, SessionPolicies
+from impl.access.iam.sessions import IamSession, Reference, SessionPolicies
+from impl.access.names import account_id, sts_arn
 from impl.access.policy import parse_trust
 from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
-from impl.api.iam.call import Call, check_quota, keys_of_entity, requested_tags
+from impl.api.iam.call import IamCall, check_quota, checked_tags, keys_of_entity, requested_tags
 from impl.api.iam.keys import limiting_policy
 from impl.api.iam.policies import ATTACHED_MAX
-from impl.api.iam.session_attributes import SOURCE_IDENTITY, SessionAttributes
-from impl.api.iam.wire import Result, date
+from impl.api.iam.wire import IamResult, checked, date
 from impl.errors import BadSeal, KeyUnavailable
 from impl.s3_errors import AccessDenied
 
@@ -44,6 +50,12 @@ CHAIN_MAX: Final = 8
 """How many roles a session may have assumed, one after the other."""
 _ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
 
+SOURCE_IDENTITY: Final = "aws:sourceidentity"
+_NAMESPACE: Final = "https://aws.amazon.com/"
+_FLAT_TAG: Final = f"{_NAMESPACE}tags/principal_tags/"
+_Tags = dict[str, str | tuple[str]]
+"""A tag has one value, which issuers may put into a list."""
+
 
 class Sts:
     """The actions of STS on one node. `issuers` are the URLs that web identities may come from."""
@@ -52,12 +64,12 @@ class Sts:
         self._directory = directory
         self._allowed_issuers = issuers
 
-    async def caller_identity(self, call: Call) -> Result:
+    async def caller_identity(self, call: IamCall) -> IamResult:
         """GetCallerIdentity, which needs no permission."""
         caller = call.identity.principal
         return {"UserId": caller.context["aws:userid"], "Account": account_id(caller.account), "Arn": caller.arn}
 
-    async def key_account(self, call: Call) -> Result:
+    async def key_account(self, call: IamCall) -> IamResult:
         """GetAccessKeyInfo. As in AWS, it does not say whether a key of IAM exists."""
         call.require("*")
         key_id = call.parameters.text("AccessKeyId")
@@ -66,7 +78,7 @@ class Sts:
             raise ValidationError("Access key ID is not valid.")
         return {"Account": id_}
 
-    async def decode(self, call: Call) -> Result:
+    async def decode(self, call: IamCall) -> IamResult:
         """DecodeAuthorizationMessage, for the resource's owner and for operators."""
         call.require("*")
         try:
@@ -77,11 +89,11 @@ class Sts:
             call.require("*", action="admin:GetDenial")
         return {"DecodedMessage": msgspec.json.encode(denial).decode()}
 
-    async def session_token(self, call: Call) -> Result:
+    async def session_token(self, call: IamCall) -> IamResult:
         """GetSessionToken, which needs no permission."""
         return await self._issue(call, call.account, await self._of_long_term_key(call), _token_duration_s(call))
 
-    async def federation_token(self, call: Call) -> Result:
+    async def federation_token(self, call: IamCall) -> IamResult:
         """GetFederationToken: what both the caller and the given policies may do; without any, nothing."""
         name = call.parameters.text("Name")
         arn = sts_arn(call.account.name, f"federated-user/{name}")
@@ -97,7 +109,7 @@ class Sts:
         user = {"Arn": arn, "FederatedUserId": named_session(call.account.name, session)[1]}
         return {**await self._issue(call, call.account, session, _token_duration_s(call)), "FederatedUser": user}
 
-    async def assume_role(self, call: Call) -> Result:
+    async def assume_role(self, call: IamCall) -> IamResult:
         """AssumeRole. The trust policy binds root keys, too."""
         parameters, earlier = call.parameters, await self._directory.session_of(call.identity)
         account = await self._account_of_role(call)
@@ -107,14 +119,14 @@ class Sts:
         role = _trusting(call, account, dataclasses.replace(call.identity.principal, is_root=False), known, session)
         return await self._assume(call, account, role, session)
 
-    async def assume_role_with_web_identity(self, call: Call) -> Result:
+    async def assume_role_with_web_identity(self, call: IamCall) -> IamResult:
         """AssumeRoleWithWebIdentity, which needs no key."""
         account = await self._account_of_role(call)
         web = await self._issuers.verify(call.parameters.text("WebIdentityToken"), account)
         arn = account.arn(web.provider)
         caller = Principal("", f"{web.provider.name}:{web.subject}", frozenset({f"Federated {arn}"}), web.claims)
         provider = Reference(account.name, web.provider.name, web.provider.unique_id)
-        session = web.attributes.applied_to(Session(provider=provider))
+        session = web.attributes.applied_to(IamSession(provider=provider))
         role = _trusting(call, account, caller, of_requested_tags(session.tags), session)
         kept = {key: value for key, value in web.claims.items() if key.rpartition(":")[2] in SESSION_CLAIMS}
         session = replace(session, context={**session.context, **kept, "aws:federatedprovider": arn})
@@ -127,18 +139,18 @@ class Sts:
 
         return Issuers(self._allowed_issuers, self._directory.clock)
 
-    async def _of_long_term_key(self, call: Call) -> Session:
+    async def _of_long_term_key(self, call: IamCall) -> IamSession:
         if call.identity.token:
             raise AccessDenied(f"Cannot call {call.action} with session credentials")
         return await self._directory.session_of(call.identity)
 
-    async def _account_of_role(self, call: Call) -> Account:
+    async def _account_of_role(self, call: IamCall) -> Account:
         arn = call.parameters.text("RoleArn")
         if (match := _ROLE_ARN.fullmatch(arn)) is None:
             raise ValidationError(f"{arn} is invalid; use arn:aws:iam::ACCOUNT:role/NAME")
         return await self._directory.account(match[1]) or Account("")
 
-    async def _assume(self, call: Call, account: Account, role: Role, earlier: Session) -> Result:
+    async def _assume(self, call: IamCall, account: Account, role: Role, earlier: IamSession) -> IamResult:
         longest_s = HOUR_S if earlier.roles else role.session_s_max
         duration_s = call.parameters.number("DurationSeconds", HOUR_S, SESSION_S_MIN, longest_s)
         session = replace(
@@ -153,14 +165,14 @@ class Sts:
         issued = await self._issue(call, account, session, duration_s)
         return {**issued, "AssumedRoleUser": user, "SourceIdentity": session.context.get(SOURCE_IDENTITY)}
 
-    async def _issue(self, call: Call, account: Account, session: Session, duration_s: int) -> Result:
+    async def _issue(self, call: IamCall, account: Account, session: IamSession, duration_s: int) -> IamResult:
         session = replace(session, issued_by=call.action, issued_s=call.now_s)
         issued = await self._directory.issue(account.name, session, duration_s)
         keys = {"AccessKeyId": issued.access_key_id, "SecretAccessKey": issued.secret, "SessionToken": issued.token}
         return {"Credentials": {**keys, "Expiration": date(issued.expires_s)}}
 
 
-def _trusting(call: Call, account: Account, caller: Principal, more: Context, session: Session) -> Role:
+def _trusting(call: IamCall, account: Account, caller: Principal, more: Context, session: IamSession) -> Role:
     """The requested role, if the caller may assume it for this session. A role that does not exist trusts nobody."""
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
@@ -184,7 +196,7 @@ def _trusting(call: Call, account: Account, caller: Principal, more: Context, se
     return role
 
 
-def _limits(call: Call, account: Account) -> tuple[SessionPolicies, ...]:
+def _limits(call: IamCall, account: Account) -> tuple[SessionPolicies, ...]:
     document, arns = limiting_policy(call), call.parameters.texts("PolicyArns", ".arn")
     check_quota("PoliciesPerSession", arns, ATTACHED_MAX)
     for arn in arns:
@@ -193,7 +205,7 @@ def _limits(call: Call, account: Account) -> tuple[SessionPolicies, ...]:
     return (SessionPolicies(document, arns),) if document or arns else ()
 
 
-def _token_duration_s(call: Call) -> int:
+def _token_duration_s(call: IamCall) -> int:
     """As in AWS, the account itself gets an hour at most."""
     duration_s = call.parameters.number("DurationSeconds", 12 * HOUR_S, SESSION_S_MIN, 36 * HOUR_S)
     return min(duration_s, HOUR_S) if call.identity.principal.policies is None else duration_s
@@ -208,3 +220,61 @@ ACTIONS: Final = {
     "GetFederationToken": Sts.federation_token,
     "GetSessionToken": Sts.session_token,
 }
+
+
+class _NestedTags(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    principal_tags: _Tags = {}
+    transitive_tag_keys: tuple[str, ...] = ()
+
+
+class _Claims(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The claims in AWS's namespace. An unknown one is refused, since it may be a restriction."""
+
+    nested: _NestedTags = msgspec.field(default_factory=_NestedTags, name=f"{_NAMESPACE}tags")
+    transitive: tuple[str, ...] = msgspec.field(default=(), name=f"{_NAMESPACE}tags/transitive_tag_keys")
+    source_identity: str = msgspec.field(default="", name=f"{_NAMESPACE}source_identity")
+
+
+class SessionAttributes(msgspec.Struct, frozen=True):
+    """What a caller or its issuer requests. `transitive` names the tags that pass on to the next role."""
+
+    tags: dict[str, str]
+    transitive: tuple[str, ...]
+    source_identity: str
+
+    @classmethod
+    def of_call(cls, call: IamCall) -> "SessionAttributes":
+        """Those in the parameters. Raises InvalidInput, LimitExceeded, ValidationError."""
+        return cls(call.tags(), call.parameters.texts("TransitiveTagKeys"), call.parameters.text("SourceIdentity", ""))
+
+    @classmethod
+    def of_claims(cls, claims: Mapping[str, object]) -> "SessionAttributes":
+        """Those in a verified token, in the nested or the flattened format. Raises InvalidIdentityToken."""
+        ours = {name: value for name, value in claims.items() if name.lower().startswith(_NAMESPACE)}
+        flat = {name.removeprefix(_FLAT_TAG): ours.pop(name) for name in list(ours) if name.startswith(_FLAT_TAG)}
+        try:
+            parsed = msgspec.convert(ours, _Claims)
+            pairs = [
+                (checked("Tag.Key", key), checked("Tag.Value", value if isinstance(value, str) else value[0]))
+                for key, value in (*parsed.nested.principal_tags.items(), *msgspec.convert(flat, _Tags).items())
+            ]
+            source = parsed.source_identity and checked("SourceIdentity", parsed.source_identity)
+            return cls(checked_tags(pairs), (*parsed.nested.transitive_tag_keys, *parsed.transitive), source)
+        except (msgspec.ValidationError, InvalidInput, LimitExceeded, ValidationError) as error:
+            raise InvalidIdentityToken(f"The token's claims in {_NAMESPACE} are invalid: {str(error)[:300]}") from None
+
+    def applied_to(self, earlier: IamSession) -> IamSession:
+        """The caller's session with these attributes and those it passes on. Raises InvalidInput, ValidationError."""
+        source = earlier.context.get(SOURCE_IDENTITY, self.source_identity)
+        if self.source_identity not in ("", source):
+            raise ValidationError("The source identity of a session cannot be changed.")
+        if not set(self.transitive) <= self.tags.keys():
+            raise InvalidInput("The specified transitive tag key must be included in the requested tags.")
+        if {key.lower() for key in self.tags} & {key.lower() for key in earlier.transitive}:
+            raise InvalidInput("A transitive tag of the calling session cannot be set again.")
+        return msgspec.structs.replace(
+            earlier,
+            tags={key: earlier.tags[key] for key in earlier.transitive} | self.tags,
+            transitive=(*earlier.transitive, *self.transitive),
+            context={SOURCE_IDENTITY: source} if source else {},
+        )

@@ -5,15 +5,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.access.arns import account_id, canonical_user_id, names_of_account
 from impl.access.iam import store
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
 from impl.access.iam.records import DeletedTenant, Entity, Role, Tenant
+from impl.access.names import account_id, canonical_user_id, names_of_account
 from impl.access.policy import Policy, or_deny_all, parse, parse_trust
 from impl.api.iam import keys
-from impl.api.iam.call import Call
-from impl.api.iam.wire import Result, date
+from impl.api.iam.call import IamCall
+from impl.api.iam.wire import IamResult, date
 from impl.errors import Conflict
 from impl.node.interface import ObjectNode
 from impl.services.registers import walk
@@ -28,7 +28,7 @@ class Tenants:
         self._node = node
         self._directory = directory
 
-    async def create(self, call: Call) -> Result:
+    async def create(self, call: IamCall) -> IamResult:
         """CreateTenant, with its first key."""
         name, file = call.account.name, self._directory.ring.keys
         if call.account.find(Tenant, name) or file.find(name) or file.account_with_id(account_id(name)):
@@ -47,14 +47,14 @@ class Tenants:
         call.put(tenant)
         return {"Tenant": _shape(tenant), **keys.add(call, None)}
 
-    async def update(self, call: Call) -> Result:
+    async def update(self, call: IamCall) -> IamResult:
         """UpdateTenant: while it is Inactive, none of its keys and sessions is valid."""
         tenant = call.account.get(Tenant, call.account.name)
         tenant = replace(tenant, is_suspended=call.parameters.text("Status") == "Inactive")
         call.put(tenant)
         return {"Tenant": _shape(tenant)}
 
-    async def delete(self, call: Call) -> Result:
+    async def delete(self, call: IamCall) -> IamResult:
         """DeleteTenant, with its own keys. Raises DeleteConflict while it has anything else."""
         tenant = call.account.get(Tenant, call.account.name)
         if left := call.account.every(Entity):
@@ -65,7 +65,7 @@ class Tenants:
         call.put(DeletedTenant(name=tenant.name, created_s=call.now_s))
         return {}
 
-    async def list_all(self, call: Call) -> Result:
+    async def list_all(self, call: IamCall) -> IamResult:
         """ListTenants."""
         revisions = [await self._directory.accounts.read(id_) async for id_ in self._account_ids()]
         found = (revision.account.find(Tenant, revision.account.name) for revision in revisions if revision)
@@ -109,7 +109,7 @@ def _policy_names(policy: Policy, account: str) -> bool:
     return any(each.principals and each.principals.names & names_of_account(account) for each in policy.statements)
 
 
-def _shape(tenant: Tenant) -> Result:
+def _shape(tenant: Tenant) -> IamResult:
     return {
         "TenantName": tenant.name,
         "AccountId": account_id(tenant.name),

@@ -13,7 +13,7 @@ from impl.access.iam.errors import ValidationError
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.text import xml_text
 
-Result = Mapping[str, object]
+IamResult = Mapping[str, object]
 """A structure of AWS's service model. Members that are None are left out."""
 
 PARAMETERS_MAX: Final = 1000
@@ -128,12 +128,12 @@ def date(at_s: int) -> str:
     return f"{datetime.fromtimestamp(at_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def as_xml(service: str, root: str, result: Result) -> bytes:
+def as_xml(service: str, root: str, result: IamResult) -> bytes:
     """A whole answer."""
     return xml.document_of(root, _content(root, result), _NAMESPACES[service])
 
 
-def as_json(result: Result) -> bytes:
+def as_json(result: IamResult) -> bytes:
     """A result in the shape that boto3 gives it, but with policies as text."""
     return msgspec.json.encode(_present(result))
 

@@ -12,10 +12,10 @@ from impl.api.http.arguments import matched
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
 from impl.api.iceberg.errors import error_response
-from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
-from impl.api.iceberg.operations.call import Call, Row
+from impl.api.iceberg.operations import commits, governance, loading, members, namespaces
+from impl.api.iceberg.operations.call import IcebergCall, IcebergOperation
 from impl.api.native.guard import owners_expected
-from impl.api.native.input_policy import OWNER_EXPECTED
+from impl.api.native.inputs import OWNER_EXPECTED
 from impl.errors import AmberioError, NoSuchRoute
 from impl.request_scope import reserve_decoded
 from impl.services.catalog.errors import NoSuchFile
@@ -31,14 +31,14 @@ SMALL_BODY_BYTES_MAX: Final = 64 * 1024
 RETRIES_MAX: Final = 3
 
 
-def _rows_of(*modules: object) -> tuple[Row, ...]:
+def _rows_of(*modules: object) -> tuple[IcebergOperation, ...]:
     handlers = (each for module in modules for each in vars(module).values() if isfunction(each))
     return tuple(row for handle in handlers for row in vars(handle).get("rows", ()))
 
 
 SPECIFIED: Final = _rows_of(namespaces, members, loading, commits)
 """The operations of Iceberg's REST specification."""
-ROWS: Final = SPECIFIED + _rows_of(governance, maintenance)
+OPERATIONS: Final = SPECIFIED + _rows_of(governance)
 
 
 class IcebergApi:
@@ -85,15 +85,15 @@ class IcebergApi:
         is_known = self._catalog.is_open or not request.identity.anonymous
         return BODY_BYTES_MAX if is_known and request.method in ("POST", "PUT") else SMALL_BODY_BYTES_MAX
 
-    async def _call(self, request: Request, name: str, segments: dict[str, str]) -> Call:
+    async def _call(self, request: Request, name: str, segments: dict[str, str]) -> IcebergCall:
         properties = await self._authentication.verify(request)
         warehouse = await self._catalog.open(name, request.identity, properties)
         for expected in owners_expected(request):
             check_owner(OWNER_EXPECTED.decode(), expected, warehouse.bucket.owner)
-        return Call(request, request.body if isinstance(request.body, bytes) else b"", warehouse, segments)
+        return IcebergCall(request, request.body if isinstance(request.body, bytes) else b"", warehouse, segments)
 
 
-async def get_config(call: Call) -> Response:
+async def get_config(call: IcebergCall) -> Response:
     """A client's configuration. It shows no more than S3 does to anybody: that the bucket exists, and its region."""
     config = {
         "defaults": call.s3_settings,
@@ -104,13 +104,13 @@ async def get_config(call: Call) -> Response:
     return json_response(200, config)
 
 
-def _route(request: Request, path: list[str]) -> tuple[Row, str, dict[str, str]]:
+def _route(request: Request, path: list[str]) -> tuple[IcebergOperation, str, dict[str, str]]:
     """Without a prefix, the warehouse is that in the query, or the default."""
     default = arguments.query_arguments(request.query).get("warehouse", "").removeprefix(SCHEME).rstrip("/")
     if (request.method, path) == ("GET", ["config"]):
-        return Row("GET", "/config", get_config), default or DEFAULT_WAREHOUSE, {}
+        return IcebergOperation("GET", "/config", get_config), default or DEFAULT_WAREHOUSE, {}
     for warehouse, rest in ((unquote(path[0]), path[1:]), (default or DEFAULT_WAREHOUSE, path)):
-        for row in ROWS:
+        for row in OPERATIONS:
             if row.method == request.method and (segments := matched(row.url, rest)) is not None:
                 return row, warehouse, segments
     raise NoSuchRoute(f"the catalog has no {request.method} {request.path[:200]}; /v1/config lists what it has")

@@ -36,7 +36,7 @@ class Checked(msgspec.Struct, frozen=True):
     duration_ms: float
 
 
-class Report(msgspec.Struct, frozen=True):
+class HealthReport(msgspec.Struct, frozen=True):
     """`status` is the worst of the checks."""
 
     status: Status
@@ -55,11 +55,11 @@ class HealthApi(Collector):
         """Both routes. They have the name of `healthz`, so that one setting opens or closes all three."""
         return _route(LIVE, self._live), _route(READY, self._ready)
 
-    def report(self) -> Report:
+    def report(self) -> HealthReport:
         """Run all checks."""
         checks = [self._check(name) for name in self._checks]
         status = max((check.status for check in checks), key=_WORST_LAST.index)
-        return Report(status, datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC), checks)
+        return HealthReport(status, datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC), checks)
 
     def is_ready(self) -> bool:
         """Should clients use this node?"""

@@ -11,8 +11,8 @@ from impl.api.http import arguments, conditions
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import HeaderPairs, Operation, Request, Response, error_response, json_response
 from impl.api.http.routes import Route
-from impl.api.native import input_policy
-from impl.api.native.rights import BLOBS, on_list, on_object, on_requested_path
+from impl.api.native import inputs
+from impl.api.native.inputs import BLOBS, on_list, on_object, on_requested_path
 from impl.errors import (
     AmberioError,
     Conflict,
@@ -148,8 +148,8 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query)
-        input_policy.check(request, query)
-        if (md5 := input_policy.content_md5(request)) is not None:
+        inputs.check(request, query)
+        if (md5 := inputs.content_md5(request)) is not None:
             require_digest(request.body, "md5", md5, "Content-MD5")
         is_versioned = _is_versioned(request, query)
         written = await self._write(request, path, condition, is_versioned)
@@ -208,7 +208,7 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query)
-        input_policy.check(request, query)
+        inputs.check(request, query)
         version = arguments.version_id(query.get("version"))
         write_id, node = _write_id(request), self._buckets.writers.into(request.bucket, request.origin())
         if version is not None:
@@ -269,7 +269,7 @@ class NativeApi:
             return error_response(Deleted(f"{path!r} is deleted"), request.request_id, version)
         version += (("Last-Modified", formatdate(head.updated_at_ms // 1000, usegmt=True)),)
         headers = request.headers
-        verdict = conditions.read_verdict(
+        verdict = conditions.evaluate_read(
             head,
             request.header(b"if-match"),
             request.header(b"if-none-match"),

@@ -10,7 +10,7 @@ import msgspec
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
-from impl.api.native.rights import on_list, on_object
+from impl.api.native.inputs import on_list, on_object
 from impl.errors import InvalidArgument
 from impl.node.interface import ArchiveOperations, Indexed, ObjectNode
 from impl.services.registers import Page, visible_page

@@ -19,8 +19,7 @@ from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Handler, Operation, Request, Response, Right, RightOf
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
-from impl.api.native.input_policy import OWNER_EXPECTED
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS, OWNER_EXPECTED
 from impl.config.apis import NativeSettings
 from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
@@ -35,7 +34,7 @@ ADMIN: Final = "admin_"
 _WRITES: Final = frozenset({"put", "delete"})
 
 
-class Guard:
+class AccessGuard:
     """Authorises requests before their operations start, with the keys of `verifier`."""
 
     def __init__(

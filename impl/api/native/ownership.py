@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.access.arns import account_id
+from impl.access.names import account_id
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route

@@ -2,7 +2,7 @@
 
 The row of each operation (`operations.py`) names the permission that it needs; some headers add others, which are here.
 `impl/access/authorizer.py` decides who has them. If that depends on an object's ACL or tags, it is decided again at
-each read (`Call.head`), so the head that is checked is the head that is used.
+each read (`S3Call.head`), so the head that is checked is the head that is used.
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,17 +11,16 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.access.actions import action_on
-from impl.access.arns import resource_of
 from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
 from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
+from impl.access.names import action_on, resource_of
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3 import policy_parameters, versions
-from impl.api.s3.call import Call
+from impl.api.s3.call import S3Call
 from impl.api.s3.wire import acls, control, metadata
+from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
-from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.model import Head
 from impl.s3_errors import (
     AccessDenied,
@@ -35,11 +34,11 @@ from impl.s3_errors import (
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import STAMP_HEADER, Stamp
 
-Place = tuple[str, str, str]
+Selector = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
 
 OF_EACH: Final = "each object"
-"""For operations that check each object separately with `Call.may`, such as DeleteObjects."""
+"""For operations that check each object separately with `S3Call.may`, such as DeleteObjects."""
 OF_ANY_KEY: Final = "any key"
 """For operations on no existing bucket: the keys of every account may use them, and users whose policies allow it."""
 
@@ -95,7 +94,7 @@ class Deferred(msgspec.Struct, frozen=True):
             self.authorizer.require(self.action, self.key, self.version_id)
 
 
-async def admit(call: Call, action: str) -> Call:
+async def admit(call: S3Call, action: str) -> S3Call:
     """The authorised request for an operation that needs `action`, with its bucket.
 
     Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
@@ -124,7 +123,7 @@ async def admit(call: Call, action: str) -> Call:
     return msgspec.structs.replace(call, deferred=deferred) if deferred else call
 
 
-async def _admit_to_account(call: Call) -> Call:
+async def _admit_to_account(call: S3Call) -> S3Call:
     """CreateBucket; and ListBuckets, which shows each caller what it may see."""
     identity, may_all = call.verified.identity, _may_all(call)
     if identity.anonymous and not may_all:
@@ -135,7 +134,7 @@ async def _admit_to_account(call: Call) -> Call:
     return msgspec.structs.replace(call, may_all=may_all)
 
 
-async def _with_all_parameters(call: Call, authorizer: Authorizer[Bucket], action: str) -> Call:
+async def _with_all_parameters(call: S3Call, authorizer: Authorizer[Bucket], action: str) -> S3Call:
     """Give the authorizer the parameters that must be read or parsed first, if a policy tests them."""
     if action == _WRITE and "uploadId" in call.arguments:
         return await _with_upload(call, authorizer) if authorizer.tests(FROM_UPLOAD) else call
@@ -156,7 +155,7 @@ async def _with_all_parameters(call: Call, authorizer: Authorizer[Bucket], actio
     return call
 
 
-async def _with_upload(call: Call, authorizer: Authorizer[Bucket]) -> Call:
+async def _with_upload(call: S3Call, authorizer: Authorizer[Bucket]) -> S3Call:
     """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
     upload = await call.buckets.uploads.find(call.found, call.key, call.arguments["uploadId"])
     if upload is None:
@@ -166,7 +165,7 @@ async def _with_upload(call: Call, authorizer: Authorizer[Bucket]) -> Call:
     return call
 
 
-async def _admit_to_write(call: Call, authorizer: Authorizer[Bucket], source: CopySource | None) -> Call:
+async def _admit_to_write(call: S3Call, authorizer: Authorizer[Bucket], source: CopySource | None) -> S3Call:
     authorizer.require(_WRITE, call.key)
     if not _FOR_HEADERS.keys().isdisjoint(call.headers) or authorizer.bucket.documents.ownership:
         for also in (also for header, also in _FOR_HEADERS.items() if header in call.headers):
@@ -180,18 +179,18 @@ async def _admit_to_write(call: Call, authorizer: Authorizer[Bucket], source: Co
     return msgspec.structs.replace(call, source=reader, deferred=deferred)
 
 
-async def _authorizer(call: Call, name: str, expected: str) -> Authorizer[Bucket]:
+async def _authorizer(call: S3Call, name: str, expected: str) -> Authorizer[Bucket]:
     """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
     bucket = await call.buckets.require(name)
     check_owner(expected, call.headers.get(expected), bucket.owner)
     return Authorizer(call.verified.identity, bucket, call.properties, may_all=_may_all(call))
 
 
-def _may_all(call: Call) -> bool:
+def _may_all(call: S3Call) -> bool:
     return call.backend.settings.anonymous or call.verified.identity.root
 
 
-def masked(call: Call, error: S3Error) -> S3Error:
+def masked(call: S3Call, error: S3Error) -> S3Error:
     """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
     if isinstance(error, NoSuchKey | NoSuchVersion):
         try:
@@ -204,7 +203,7 @@ def masked(call: Call, error: S3Error) -> S3Error:
     return error
 
 
-def charged(call: Call) -> HeaderPairs:
+def charged(call: S3Call) -> HeaderPairs:
     """The answer's headers if the requester pays. Nobody is billed, but other accounts must agree to be, as in S3.
 
     Raises AccessDenied.
@@ -219,7 +218,7 @@ def charged(call: Call) -> HeaderPairs:
     return (("x-amz-request-charged", "requester"),)
 
 
-def stamped(call: Call, operation: str) -> Call:
+def stamped(call: S3Call, operation: str) -> S3Call:
     """Admit a change that another cluster replicates: the call with its header's stamp.
 
     Raises AccessDenied, InvalidArgument, InvalidRequest, InvalidBucketState.
@@ -237,12 +236,12 @@ def stamped(call: Call, operation: str) -> Call:
     return replace(call, stamp=stamp)
 
 
-def _overrides_headers(call: Call) -> bool:
+def _overrides_headers(call: S3Call) -> bool:
     """Does an object request override response headers, as a link that anyone can make might do?"""
     return call.target.key is not None and any(name.startswith("response-") for name in call.arguments)
 
 
-def _needs(call: Call, action: str) -> Sequence[tuple[str, str | None]]:
+def _needs(call: S3Call, action: str) -> Sequence[tuple[str, str | None]]:
     """The permissions that a request needs in its own bucket, each with the version that it applies to."""
     version = call.arguments.get("versionId") if call.target.key is not None else None
     needs = [(action_on(action, version), version)]
@@ -253,7 +252,7 @@ def _needs(call: Call, action: str) -> Sequence[tuple[str, str | None]]:
     return needs
 
 
-def _needs_to_create(call: Call) -> Iterator[str]:
+def _needs_to_create(call: S3Call) -> Iterator[str]:
     """The permissions for CreateBucket, whose headers can also configure the bucket."""
     yield "s3:CreateBucket"
     if any(call.headers.get(header, "private") != "private" for header in acls.HEADERS):
@@ -264,7 +263,7 @@ def _needs_to_create(call: Call) -> Iterator[str]:
         yield from ("s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning")
 
 
-async def _admit_to_create(call: Call) -> Call:
+async def _admit_to_create(call: S3Call) -> S3Call:
     """CreateBucket, whose body has parameters too. Raises AccessDenied, MalformedXML."""
     call = await _with_document(call)
     wanted = await call.read(CreateBucketConfiguration, CreateBucketConfiguration())
@@ -277,7 +276,7 @@ async def _admit_to_create(call: Call) -> Call:
     return call
 
 
-async def _with_document(call: Call) -> Call:
+async def _with_document(call: S3Call) -> S3Call:
     """The call with its body read. It is not authorised yet, so only a small one is accepted."""
     return msgspec.structs.replace(call, read_ahead=await call.body().read_all(SMALL_BYTES_MAX))
 

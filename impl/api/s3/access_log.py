@@ -6,7 +6,7 @@ from string import punctuation
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_plus
 
-from impl.access.arns import canonical_user_id
+from impl.access.names import canonical_user_id
 from impl.api.http.exchange import Request, Response
 from impl.api.s3.operations import OPERATIONS
 from impl.services.rules.bucket import Bucket
@@ -28,7 +28,7 @@ _OPERATIONS: Final = {
 }
 
 
-class Served(NamedTuple):
+class ServedRequest(NamedTuple):
     """A request, its answer, and the time until that began."""
 
     request: Request
@@ -36,7 +36,7 @@ class Served(NamedTuple):
     took_ms: int
 
 
-def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id: str) -> bytes:
+def record(bucket: Bucket, key: str | None, served: ServedRequest, now_ms: int, node_id: str) -> bytes:
     """The line. Clients cannot forge fields or lines, and it has nothing with which to repeat the request."""
     request, response, took_ms = served
     query = "&".join(map(_redacted, request.query.split("&")))

@@ -16,25 +16,25 @@ from impl.api.http.exchange import Handler, HeaderPairs, Operation, Request, Res
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
-from impl.api.s3.access import Place, admit, charged, masked, stamped
-from impl.api.s3.access_log import Served, record
-from impl.api.s3.call import Backend, Call, query_arguments, xml_response
+from impl.api.s3.access import Selector, admit, charged, masked, stamped
+from impl.api.s3.access_log import ServedRequest, record
+from impl.api.s3.call import S3Backend, S3Call, query_arguments, xml_response
 from impl.api.s3.cors import CrossOrigin
 from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import S3Operation, operation_of
 from impl.api.s3.website import Websites
-from impl.api.s3.wire import control, form_upload, lock_headers
-from impl.api.s3.wire.error_responses import answer, error_xml
-from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
+from impl.api.s3.wire import control, forms, lock_headers
+from impl.api.s3.wire.error_responses import describe, error_xml
+from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
 from impl.config.apis import S3Settings
 from impl.errors import AmberioError
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.s3_errors import AccessDenied, S3Error
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.access_logs import AccessLogs
-from impl.services.objects.uploads import UploadMeter
+from impl.services.jobs.upload_metrics import UploadMeter
 from impl.services.rules.replication import STAMP_HEADER
 from impl.workers.pool import Workers
 
@@ -42,7 +42,7 @@ OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
 """The URL prefixes of the other APIs."""
 PATTERN: Final = r"/(?!_|internal/|iceberg/v1/|delta-sharing/v1/).*"
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
-FORM: Final[Place] = ("POST", "bucket", "")
+FORM: Final[Selector] = ("POST", "bucket", "")
 """A form upload: its key and its credentials are in the body."""
 
 log = structlog.get_logger(__name__)
@@ -74,7 +74,7 @@ class S3Api:
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self.upload_meter = UploadMeter()
-        self._backend = Backend(buckets, workers, settings, self.upload_meter)
+        self._backend = S3Backend(buckets, workers, settings, self.upload_meter)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -88,10 +88,10 @@ class S3Api:
     def _is_bucket(self, host: str) -> bool:
         return (self._websites.bucket_of(host) or bucket_of_host(host, self._settings.domains)) is not None
 
-    def _target_of(self, request: Request) -> Target:
+    def _target_of(self, request: Request) -> S3Resource:
         host = request.header(b"host") or ""
         if self._settings.website_domains and (site := self._websites.bucket_of(host)):
-            return Target(site, decode_path(request.path[1:]) or None)
+            return S3Resource(site, decode_path(request.path[1:]) or None)
         if control.is_request(request.path, request.headers):
             return control.target(request.path)
         return target(host, request.path, self._settings.domains)
@@ -110,7 +110,7 @@ class S3Api:
             response = self.refusal(request, error)
         may_be_logged = request.bucket.documents.logging if request.bucket else response.status == AccessDenied.status
         if may_be_logged:
-            await self._log_access(Served(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
+            await self._log_access(ServedRequest(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _responds_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
@@ -127,7 +127,7 @@ class S3Api:
     def refusal(self, request: Request, error: Exception) -> Response:
         """An error answer in S3's format."""
         self._verifier.add_reference(error, request.request_id)
-        reply = answer(error)
+        reply = describe(error)
         request.error_code = reply.code
         headers = tuple((name.title() if not name.startswith("x-") else name, value) for name, value in reply.headers)
         if reply.status in (204, 304):
@@ -160,7 +160,7 @@ class S3Api:
             now_s = self._clock.now_ms() / 1000
             verified = await self._verified(request, now_s)
             properties = self._properties(request, row, verified, headers, arguments)
-            call = Call(self._backend, row.inputs, request, about, arguments, headers, verified, properties)
+            call = S3Call(self._backend, row.inputs, request, about, arguments, headers, verified, properties)
             if request.body and row.action != "s3:PutObject":
                 check_again_at_end(request, partial(self._verified, request, now_s), self._node)
         request.signed_by(call.verified.identity)
@@ -184,7 +184,7 @@ class S3Api:
             raise masked(call, error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
 
-    async def _log_access(self, served: Served) -> None:
+    async def _log_access(self, served: ServedRequest) -> None:
         """A request that was denied has not read its bucket yet."""
         with suppress(AmberioError):  # there is no such bucket
             about = self._target_of(served.request)
@@ -204,16 +204,16 @@ class S3Api:
             request.method, request.path, request.query, request.headers, now_s, resource
         )
 
-    async def _form_call(self, request: Request, row: S3Operation, about: Target) -> Call:
+    async def _form_call(self, request: Request, row: S3Operation, about: S3Resource) -> S3Call:
         """The call for a form upload: with the form's key, its fields as headers, and the signer of its policy."""
         assert about.bucket is not None
         self._require_keys()
         now_s = self._clock.now_ms() / 1000
-        form = await form_upload.begin(request, self._verifier, about.bucket, PUT_BYTES_MAX, now_s)
-        about = Target(about.bucket, check_key(form.form.key))
+        form = await forms.begin(request, self._verifier, about.bucket, PUT_BYTES_MAX, now_s)
+        about = S3Resource(about.bucket, check_key(form.form.key))
         request.resource = _as_path(about)
         properties = self._properties(request, row, form.verified, form.headers, {})
-        return Call(self._backend, row.inputs, request, about, {}, form.headers, form.verified, properties, form=form)
+        return S3Call(self._backend, row.inputs, request, about, {}, form.headers, form.verified, properties, form=form)
 
     def _properties(
         self, request: Request, row: S3Operation, verified: Verified, headers: dict[str, str], arguments: dict[str, str]
@@ -221,7 +221,7 @@ class S3Api:
         parameters = policy_parameters.of_request(row.name, row.inputs.honoured, headers, arguments)
         return request.properties(self._clock.now_ms(), self._settings.region, verified.signature, parameters)
 
-    async def _with_lock_document(self, call: Call, row: S3Operation) -> Call:
+    async def _with_lock_document(self, call: S3Call, row: S3Operation) -> S3Call:
         """The call with the lock in its body. As elsewhere, a denial or a bad header counts before a bad body."""
         try:
             return await locks.with_document(call)
@@ -237,7 +237,7 @@ class S3Api:
             )
 
 
-def _as_path(about: Target) -> str:
+def _as_path(about: S3Resource) -> str:
     return "/" + "/".join(filter(None, (about.bucket, about.key)))
 
 

@@ -11,9 +11,9 @@ from wsgiref.handlers import format_date_time
 import msgspec
 
 from impl.access.acl import PRIVATE, Acl
-from impl.access.arns import canonical_user_id
 from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
+from impl.access.names import canonical_user_id
 from impl.access.policy_conditions import RequestProperties
 from impl.api.http.arguments import is_number
 from impl.api.http.body import BodyStream
@@ -22,9 +22,9 @@ from impl.api.s3.input_policy import Inputs
 from impl.api.s3.wire import requests, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
-from impl.api.s3.wire.form_upload import FormUpload
+from impl.api.s3.wire.forms import FormUpload
 from impl.api.s3.wire.lock_headers import BYPASS
-from impl.api.s3.wire.names import Target
+from impl.api.s3.wire.names import S3Resource
 from impl.api.s3.wire.requests import Owner
 from impl.config.apis import S3Settings
 from impl.errors import AmberioError, OutcomeUnknown
@@ -36,7 +36,7 @@ from impl.request_scope import parsed
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
-from impl.services.objects.uploads import UploadMeter
+from impl.services.jobs.upload_metrics import UploadMeter
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
 from impl.workers.pool import Workers
@@ -58,7 +58,7 @@ class DeferredPermission(Protocol):
 Document = TypeVar("Document", bound=msgspec.Struct)
 
 
-class Backend(msgspec.Struct, frozen=True):
+class S3Backend(msgspec.Struct, frozen=True):
     """The services behind the S3 API of one node."""
 
     buckets: Buckets
@@ -67,7 +67,7 @@ class Backend(msgspec.Struct, frozen=True):
     upload_meter: UploadMeter
 
 
-class Call(msgspec.Struct, frozen=True):
+class S3Call(msgspec.Struct, frozen=True):
     """An S3 request. `arguments` are the decoded query arguments; `headers` have lower-case names.
 
     access.py sets `authorizer`, the requester's authorizer for the bucket, if the request is for an existing bucket;
@@ -75,10 +75,10 @@ class Call(msgspec.Struct, frozen=True):
     `target`, `headers` and `verified` come from the form, and the body is its file.
     """
 
-    backend: Backend
+    backend: S3Backend
     inputs: Inputs
     request: Request
-    target: Target
+    target: S3Resource
     arguments: dict[str, str]
     headers: dict[str, str]
     verified: Verified
@@ -211,7 +211,7 @@ class Call(msgspec.Struct, frozen=True):
         return await parsed(body, lambda text: xml.read(text, kind, self.inputs.refused_elements))
 
 
-Handle = Callable[[Call], Awaitable[Response]]
+Handle = Callable[[S3Call], Awaitable[Response]]
 """The handler of an operation. Its call is authorised already."""
 
 
@@ -256,7 +256,7 @@ def _decoded(encoded: str) -> str:
         raise InvalidURI(f"Couldn't parse the specified URI: {encoded[:80]!r} in the query is not UTF-8.") from None
 
 
-def number_argument(call: Call, name: str, low: int, high: int) -> int:
+def number_argument(call: S3Call, name: str, low: int, high: int) -> int:
     """An integer from the query. Raises InvalidArgument unless it is between `low` and `high`."""
     text = call.arguments[name]
     if not is_number(text, low, high):

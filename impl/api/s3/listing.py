@@ -34,7 +34,7 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
-class Page(msgspec.Struct, Generic[T_co], frozen=True):
+class SourcePage(msgspec.Struct, Generic[T_co], frozen=True):
     """Items in order. There may be more after `next_after`; None means that there are none.
 
     A page may be shorter than requested, or empty, even if there are more.
@@ -44,13 +44,13 @@ class Page(msgspec.Struct, Generic[T_co], frozen=True):
     next_after: str | None
 
 
-class Source(Protocol[T_co]):
+class PageSource(Protocol[T_co]):
     """Returns up to `limit` items with `prefix`, above `after`, which may have up to 1027 bytes of UTF-8."""
 
-    async def __call__(self, prefix: str, after: str | None, limit: int) -> Page[T_co]: ...
+    async def __call__(self, prefix: str, after: str | None, limit: int) -> SourcePage[T_co]: ...
 
 
-class Keys(msgspec.Struct, Generic[T], frozen=True):
+class KeyPage(msgspec.Struct, Generic[T], frozen=True):
     """A page of keys and common prefixes. `next_marker` is None on the last page."""
 
     items: list[tuple[str, T]]
@@ -58,7 +58,7 @@ class Keys(msgspec.Struct, Generic[T], frozen=True):
     next_marker: str | None
 
 
-class Nested(msgspec.Struct, Generic[T], frozen=True):
+class NestedPage(msgspec.Struct, Generic[T], frozen=True):
     """A page of versions or uploads, of which a key can have several, as (key, id, value).
 
     `next_key_marker` is None on the last page. `next_id_marker` is set if the page ends with such an item, not a common
@@ -78,28 +78,30 @@ class _Entry(msgspec.Struct, Generic[T], frozen=True):
     value: tuple[T] | None
 
 
-async def list_keys(source: Source[T], *, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys[T]:
+async def list_keys(
+    source: PageSource[T], *, prefix: str, delimiter: str, marker: str | None, max_keys: int
+) -> KeyPage[T]:
     """ListObjects, v1 and v2. An empty delimiter is none. `marker` is v1's, v2's start-after, or from a token."""
     items: list[tuple[str, T]] = []
     groups: list[str] = []
     if max_keys == 0:
-        return Keys(items, groups, None)
+        return KeyPage(items, groups, None)
     if not delimiter:
         return await _flat(source, prefix, marker or None, max_keys)
     last = ""
     async with aclosing(_entries(source, prefix, delimiter, marker, max_keys + 1)) as entries:
         async for entry in entries:
             if len(items) + len(groups) == max_keys:
-                return Keys(items, groups, last)
+                return KeyPage(items, groups, last)
             if entry.value is None:
                 groups.append(entry.name)
             else:
                 items.append((entry.name, entry.value[0]))
             last = entry.name
-    return Keys(items, groups, None)
+    return KeyPage(items, groups, None)
 
 
-async def _flat(source: Source[T], prefix: str, after: str | None, max_keys: int) -> Keys[T]:
+async def _flat(source: PageSource[T], prefix: str, after: str | None, max_keys: int) -> KeyPage[T]:
     """Without a delimiter, no key needs a look of its own."""
     items: list[tuple[str, T]] = []
     while len(items) <= max_keys:
@@ -107,18 +109,18 @@ async def _flat(source: Source[T], prefix: str, after: str | None, max_keys: int
         items += page.items
         if (after := page.next_after) is None:
             break
-    return Keys(items[:max_keys], [], items[max_keys - 1][0] if len(items) > max_keys else None)
+    return KeyPage(items[:max_keys], [], items[max_keys - 1][0] if len(items) > max_keys else None)
 
 
 async def list_versions(
-    source: Source[Sequence[tuple[str, T]]],
+    source: PageSource[Sequence[tuple[str, T]]],
     *,
     prefix: str,
     delimiter: str,
     key_marker: str | None,
     version_id_marker: str | None,
     max_keys: int,
-) -> Nested[T]:
+) -> NestedPage[T]:
     """ListObjectVersions. For each key, the source returns (version id, version) pairs, newest first.
 
     If the marker's version is gone, the listing continues with the newest version of its key, so a client that deletes
@@ -139,14 +141,14 @@ async def list_versions(
 
 
 async def list_uploads(
-    source: Source[Sequence[tuple[str, T]]],
+    source: PageSource[Sequence[tuple[str, T]]],
     *,
     prefix: str,
     delimiter: str,
     key_marker: str | None,
     upload_id_marker: str | None,
     max_uploads: int,
-) -> Nested[T]:
+) -> NestedPage[T]:
     """ListMultipartUploads. For each key, the source returns (upload id, upload) pairs, ordered by id."""
 
     def above(uploads: Sequence[tuple[str, T]]) -> Sequence[tuple[str, T]]:
@@ -169,32 +171,32 @@ _Rest = Callable[[Sequence[tuple[str, T]]], Sequence[tuple[str, T]]]
 
 
 async def _list_nested(
-    source: Source[Sequence[tuple[str, T]]],
+    source: PageSource[Sequence[tuple[str, T]]],
     prefix: str,
     delimiter: str,
     key_marker: str | None,
     rest: _Rest[T] | None,
     max_items: int,
-) -> Nested[T]:
+) -> NestedPage[T]:
     items: list[tuple[str, str, T]] = []
     groups: list[str] = []
     if max_items == 0:
-        return Nested(items, groups, None, None)
+        return NestedPage(items, groups, None, None)
     last: _Nested[T] | None = None
     async with aclosing(_nested(source, prefix, delimiter, key_marker, rest, max_items + 1)) as entries:
         async for entry in entries:
             if last and len(items) + len(groups) == max_items:
-                return Nested(items, groups, last.key, last.id)
+                return NestedPage(items, groups, last.key, last.id)
             if entry.id is None or entry.value is None:
                 groups.append(entry.key)
             else:
                 items.append((entry.key, entry.id, entry.value[0]))
             last = entry
-    return Nested(items, groups, None, None)
+    return NestedPage(items, groups, None, None)
 
 
 async def _nested(
-    source: Source[Sequence[tuple[str, T]]],
+    source: PageSource[Sequence[tuple[str, T]]],
     prefix: str,
     delimiter: str,
     key_marker: str | None,
@@ -216,7 +218,7 @@ async def _nested(
 
 
 async def _entries(
-    source: Source[T], prefix: str, delimiter: str, marker: str | None, wanted: int
+    source: PageSource[T], prefix: str, delimiter: str, marker: str | None, wanted: int
 ) -> AsyncGenerator[_Entry[T], None]:
     """The entries after the marker, in order. `wanted` is roughly how many will be consumed."""
     passing = _group(marker, prefix, delimiter) if marker else None

@@ -13,16 +13,16 @@ from impl import s3_errors
 from impl.access.acl import PublicAccessBlockConfiguration
 from impl.api.http.exchange import Request, Response
 from impl.api.s3 import input_policy
-from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
+from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Selector
 from impl.api.s3.bucket import buckets, configuration, permissions, rules
 from impl.api.s3.bucket.configuration import cleared, shown
-from impl.api.s3.call import Call, Handle, bare_names, xml_response
+from impl.api.s3.call import Handle, S3Call, bare_names, xml_response
 from impl.api.s3.input_policy import InputPolicy, Inputs
 from impl.api.s3.object import amendments, deletes, lists, locks, multipart, object_attributes, objects, posts, select
 from impl.api.s3.wire import control, requests, sse, xml
 from impl.api.s3.wire.control import ACCOUNT_ID
 from impl.api.s3.wire.lock_headers import BYPASS
-from impl.api.s3.wire.names import Target
+from impl.api.s3.wire.names import S3Resource
 from impl.s3_errors import MethodNotAllowed, NotImplementedByS3
 from impl.services.rules.access_logs import BucketLoggingStatus
 from impl.services.rules.lifecycle import LifecycleConfiguration
@@ -39,7 +39,7 @@ class S3Operation(msgspec.Struct, frozen=True):
     """
 
     name: str
-    place: Place
+    place: Selector
     action: str
     serve: Handle
     inputs: Inputs
@@ -73,7 +73,7 @@ def row(
 def _nothing_set(root: str, content: str) -> Handle:
     """Reads a configuration that is always empty."""
 
-    async def nothing_set(call: Call) -> Response:
+    async def nothing_set(call: S3Call) -> Response:
         return xml_response(xml.document_of(root, content))
 
     return nothing_set
@@ -516,7 +516,7 @@ OPERATIONS: Final = (
 )
 
 
-_AT: Final[dict[Place, tuple[S3Operation, ...]]] = {
+_AT: Final[dict[Selector, tuple[S3Operation, ...]]] = {
     row.place: tuple(
         sorted((other for other in OPERATIONS if other.place == row.place), key=lambda other: not other.given)
     )
@@ -534,7 +534,7 @@ _NOT_ALONE: Final = frozenset({"partNumber"})
 
 
 def operation_of(
-    request: Request, about: Target, headers: Mapping[str, str], arguments: Mapping[str, str]
+    request: Request, about: S3Resource, headers: Mapping[str, str], arguments: Mapping[str, str]
 ) -> S3Operation:
     """The operation that a request asks for. Raises NotImplementedByS3, MethodNotAllowed."""
     for row in _AT[_place(request, about, arguments)]:
@@ -543,7 +543,7 @@ def operation_of(
     raise AssertionError(request.path)
 
 
-def _place(request: Request, about: Target, arguments: Mapping[str, str]) -> Place:
+def _place(request: Request, about: S3Resource, arguments: Mapping[str, str]) -> Selector:
     level = "service" if about.bucket is None else "bucket" if about.key is None else "object"
     if control.is_request(request.path, request.headers):
         level = control.LEVEL

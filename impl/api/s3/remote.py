@@ -22,10 +22,10 @@ from impl.protocol.retention import ObjectLock
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content
 from impl.services.jobs.delivery import Body, DeliveryClient, Reply
-from impl.services.jobs.replicator import Outdated, Refused
+from impl.services.jobs.replicator import ReplicaOutdated, ReplicaRefused
 from impl.services.rules.bucket import OTHER_APIS
 from impl.services.rules.lifecycle import STORAGE_CLASS
-from impl.services.rules.notification import Event
+from impl.services.rules.notification import EventName
 from impl.services.rules.object_lock import LegalHold
 from impl.services.rules.replication import LATEST_HEADER, STAMP_HEADER, Destination, Stamp
 
@@ -47,7 +47,9 @@ class S3Remote:
         self, client: DeliveryClient, target: TargetSettings, destination: Destination, key: str, stamp: Stamp
     ) -> None:
         if destination.name in OTHER_APIS or not stays_in_bucket(key):
-            raise Refused(f"the key {key!r} in the bucket {destination.name} may not be an object for the destination")
+            raise ReplicaRefused(
+                f"the key {key!r} in the bucket {destination.name} may not be an object for the destination"
+            )
         self._client = client
         self._target = target
         self._destination = destination
@@ -74,7 +76,7 @@ class S3Remote:
         """Add a delete marker."""
         await self._send("DELETE", "", {})
 
-    async def amend(self, copy: str, event: Event, version: Head, lock: ObjectLock) -> None:
+    async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
         """Replace the tags, the retention or the legal hold of a version."""
         if event == "ObjectRetention:Put":
             sub_resource, document = "retention", xml.write(retention_of(lock))
@@ -120,9 +122,9 @@ class S3Remote:
             return reply
         text = f"the target {self._target.name} answers {reply.status} {code}: {message}"
         if code == "PreconditionFailed" and (latest := Stamp.of(reply.headers.get(LATEST_HEADER, ""))):
-            raise Outdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
+            raise ReplicaOutdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
         is_locked = code == "AccessDenied" and "protected by object lock" in message
-        raise Refused(text) if code in _FINAL_CODES or is_locked else TargetUnavailable(text)
+        raise ReplicaRefused(text) if code in _FINAL_CODES or is_locked else TargetUnavailable(text)
 
 
 def _span(content: Content, start: int, end: int) -> Body:

@@ -6,7 +6,7 @@ from typing import Final
 
 from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
-from impl.api.s3.call import Call
+from impl.api.s3.call import S3Call
 from impl.logtier.interface import VIEWPOINT, Viewpoint
 from impl.node.interface import ObjectNode
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
@@ -38,7 +38,7 @@ def viewing(request: Request) -> Iterator[Viewpoint]:
         view.only_reads, view.at = False, None  # for tasks that the request has started, and that outlive it
 
 
-async def go_back(call: Call, operation: str, node: ObjectNode) -> None:
+async def go_back(call: S3Call, operation: str, node: ObjectNode) -> None:
     """Let an admitted call read at the number in its header AT, if the bucket was the same one then.
 
     Raises InvalidRequest, InvalidArgument, AccessDenied, NoSuchBucket.

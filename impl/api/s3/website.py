@@ -15,7 +15,7 @@ from impl.errors import AmberioError
 from impl.s3_errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
 from impl.services.buckets.service import Buckets
 from impl.services.rules.bucket import check_bucket_name
-from impl.services.rules.website import Page, WebsiteConfiguration
+from impl.services.rules.website import PageUrl, WebsiteConfiguration
 
 _FOR_POLICIES: Final = (b"referer", b"user-agent")
 _FOR_CACHES: Final = (
@@ -65,7 +65,7 @@ class _Visit:
         self._website = website
         self._s3 = s3
         scheme, host = "https" if request.is_tls else "http", request.header(b"host") or ""
-        self._page = Page(scheme, host, decode_path(request.path[1:]))
+        self._page = PageUrl(scheme, host, decode_path(request.path[1:]))
 
     async def answer(self) -> Response:
         if (redirect := self._by_rule(None)) is not None:
@@ -73,7 +73,7 @@ class _Visit:
         try:
             return await self._document()
         except AmberioError as error:
-            failure = error_responses.answer(error)
+            failure = error_responses.describe(error)
             self._request.error_code = failure.code
             if (instead := self._by_rule(failure.status) or await self._error_document(failure.status)) is None:
                 raise
@@ -127,7 +127,7 @@ def _redirect(status: int, location: str) -> Response:
 
 
 def _error_page(request: Request, error: AmberioError) -> Response:
-    failure = error_responses.answer(error)
+    failure = error_responses.describe(error)
     request.error_code = failure.code
     facts = (("Code", failure.code), ("Message", failure.message), *failure.details, ("RequestId", request.request_id))
     items = "".join(f"<li>{name}: {escape(value)}</li>\n" for name, value in facts)

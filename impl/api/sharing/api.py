@@ -18,7 +18,7 @@ from impl.api.http import arguments
 from impl.api.http.arguments import matched
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
-from impl.api.sharing.queries import CAPABILITIES, Job, Query, Question, SharedFiles
+from impl.api.sharing.queries import CAPABILITIES, Query, Question, SharedFiles, SharingJob
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
 from impl.s3_errors import AccessDenied
@@ -157,7 +157,7 @@ class SharingApi:
         async def token_of(version: int, offset: int) -> str:
             return await self._seal(call, _Page(version, offset, self._page_end_ms(call, expires_ms)))
 
-        job = Job(_QUESTIONS[name], files.directory, location, asked, _capabilities(call), expires_ms, page)
+        job = SharingJob(_QUESTIONS[name], files.directory, location, asked, _capabilities(call), expires_ms, page)
         directories = (files.at(location), files) if location else (files,)
         return await self._catalog.run(job, SharedFiles(*directories, url_of=url_of, token_of=token_of))
 

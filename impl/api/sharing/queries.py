@@ -10,15 +10,13 @@ import msgspec
 
 from impl.api.http.exchange import Response
 from impl.services.catalog.errors import CatalogError
-from impl.services.catalog.files import Files
+from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.jobs import open_table
 from impl.services.catalog.formats.scans import FILES_MAX
 from impl.services.catalog.formats.tables import Json, decode
-from impl.services.catalog.job_files import JobFiles
 from impl.services.sharing import hints
-from impl.services.sharing.delta_log import DeltaLog
-from impl.services.sharing.history import FileAction, History
+from impl.services.sharing.delta_log import DeltaLog, FileAction, History
 from impl.services.sharing.iceberg_log import IcebergLog
 from impl.workers.child import blocking
 
@@ -218,7 +216,7 @@ class SharedFiles(JobFiles):
 
 
 @dataclass(frozen=True)
-class Job:
+class SharingJob:
     """Calls a `method` of `Question` for the table in `directory`. A Delta table has no `metadata_file`."""
 
     method: Callable[[Question], Response]

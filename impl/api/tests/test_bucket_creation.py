@@ -4,7 +4,7 @@ import asyncio
 from itertools import combinations
 
 from impl.api.http.body import BodyStream
-from impl.api.tests.faces import ROOT, Faces
+from impl.api.tests.both_apis import ROOT, BothApis
 from impl.tests.waiting import until
 
 BLOB = "/_/api/v1/blobs/backups/k"
@@ -12,7 +12,7 @@ BLOB = "/_/api/v1/blobs/backups/k"
 
 async def race(turns_of_root: tuple[int, ...]) -> tuple[int, int, bool]:
     """The statuses of root's write and of CreateBucket, and whether the bucket existed before root's first step."""
-    faces, waiting, existed = Faces(), dict[object, asyncio.Event](), list[bool]()
+    faces, waiting, existed = BothApis(), dict[object, asyncio.Event](), list[bool]()
 
     async def step() -> None:
         await waiting.setdefault(asyncio.current_task(), asyncio.Event()).wait()
@@ -40,7 +40,7 @@ def test_a_write_outside_buckets_and_the_creation_of_a_bucket_over_it_never_both
 
 def test_a_slow_upload_does_not_land_in_a_bucket_that_was_created_meanwhile() -> None:
     async def story() -> None:
-        faces, body = Faces(), BodyStream(None, 100, on_full=lambda _: None)
+        faces, body = BothApis(), BodyStream(None, 100, on_full=lambda _: None)
         write = asyncio.create_task(faces.request(ROOT, "PUT", BLOB, body=body))
         await until(lambda: faces.node.calls)
         assert await faces.request("alice", "PUT", "/backups") == 200

@@ -15,9 +15,9 @@ from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.monitoring.metrics import metrics_route
 from impl.api.native.api import PREFIX
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
+from impl.api.tests.both_apis import ACCOUNTS, KEYS, BothApis
 from impl.api.tests.double import NodeDouble
-from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
 from impl.config.apis import NativeSettings
 from impl.config.monitoring import MonitoringSettings
 from impl.server.tests.rig import services_over
@@ -43,7 +43,7 @@ statements = st.fixed_dictionaries(
 @given(st.lists(statements, max_size=3), st.sampled_from([*ACCOUNTS, "nobody"]), st.sampled_from(["a/1", "b"]))
 def test_both_apis_let_the_same_accounts_do_the_same(policy: list[dict[str, Any]], who: str, key: str) -> None:
     async def compare() -> None:
-        faces = Faces()
+        faces = BothApis()
         assert await faces.request("alice", "PUT", "/the-bucket") == 200
         assert await faces.request("alice", "PUT", f"/the-bucket/{key}", body=b"x") == 200
         if policy:
@@ -70,7 +70,7 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
         return decision_of(policy, request)
 
     async def story() -> None:
-        faces = Faces()
+        faces = BothApis()
         assert await faces.request("alice", "PUT", "/the-bucket") == 200
         some = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/other"}
         document = json.dumps({"Statement": some}).encode()
@@ -95,7 +95,7 @@ def test_a_slow_body_stays_out_of_the_next_bucket_of_its_name() -> None:
     """A slow write must not land in another account's bucket that later gets the same name."""
 
     async def story() -> None:
-        faces = Faces()
+        faces = BothApis()
         assert await faces.request("alice", "PUT", "/the-bucket") == 200
         body = BodyStream(200_000, 2**40, lambda _: None)
         writing = asyncio.create_task(faces.request("alice", "PUT", f"{BLOBS}the-bucket/k", body=body))
@@ -114,7 +114,7 @@ def test_a_slow_body_stays_out_of_the_next_bucket_of_its_name() -> None:
 
 def test_a_bucket_that_older_versions_gave_to_a_key_belongs_to_its_account() -> None:
     async def story() -> None:
-        faces = Faces()
+        faces = BothApis()
         assert await faces.request("alice", "PUT", "/the-bucket") == 200
         path = registers.path_of("the-bucket")
         made = faces.node.heads[path]
@@ -129,7 +129,7 @@ def test_a_bucket_that_older_versions_gave_to_a_key_belongs_to_its_account() -> 
 
 def test_a_write_id_belongs_to_the_account_that_sends_it() -> None:
     async def story() -> None:
-        faces = Faces()
+        faces = BothApis()
         assert await faces.request("alice", "PUT", "/the-bucket") == 200
         everybody = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
         document = json.dumps({"Statement": everybody}).encode()

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, run
 from impl.errors import DiskFull, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import INLINE_BODY_BYTES_MAX, PathError, normalise_path

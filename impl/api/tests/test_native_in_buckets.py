@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from impl.api.http.body import BodyStream
-from impl.api.native.rights import BLOBS
-from impl.api.tests.faces import ROOT, Faces
+from impl.api.native.inputs import BLOBS
+from impl.api.tests.both_apis import ROOT, BothApis
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import of_head, path_of
 
@@ -23,11 +23,11 @@ WRITERS = ["alice", ROOT, "nobody"]
 """An owner, a root key, and an anonymous client of an open native API: each is authorised differently."""
 
 
-def run(story: Callable[[Faces], Awaitable[None]], versioning: str = "", who: str = "alice") -> None:
+def run(story: Callable[[BothApis], Awaitable[None]], versioning: str = "", who: str = "alice") -> None:
     """Run a test scenario in which alice has a bucket with this versioning."""
 
     async def main() -> None:
-        faces = Faces(native_anonymous=who == "nobody")
+        faces = BothApis(native_anonymous=who == "nobody")
         assert await faces.request("alice", "PUT", BUCKET) == 200
         if versioning:
             await version(faces, versioning)
@@ -36,11 +36,11 @@ def run(story: Callable[[Faces], Awaitable[None]], versioning: str = "", who: st
     asyncio.run(main())
 
 
-async def version(faces: Faces, status: str) -> None:
+async def version(faces: BothApis, status: str) -> None:
     assert await faces.request("alice", "PUT", BUCKET, "versioning", DOCUMENT.format(status).encode()) == 200
 
 
-async def allow(faces: Faces, *statements: Mapping[str, object]) -> None:
+async def allow(faces: BothApis, *statements: Mapping[str, object]) -> None:
     document = json.dumps({"Statement": statements}).encode()
     assert await faces.request("alice", "PUT", BUCKET, "policy", document) == 204
 
@@ -48,7 +48,7 @@ async def allow(faces: Faces, *statements: Mapping[str, object]) -> None:
 @pytest.mark.parametrize("who", WRITERS)
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 def test_where_versions_are_kept_no_native_write_destroys_one(method: str, who: str) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         assert await faces.request("alice", "PUT", KEY, body=b"precious") == 200
         await version(faces, "Enabled")
         for number in range(2):
@@ -65,7 +65,7 @@ def test_where_versions_are_kept_no_native_write_destroys_one(method: str, who: 
 @pytest.mark.parametrize("before", ["a native version", "an S3 object", "both"])
 def test_after_an_acknowledged_delete_nothing_is_read(before: str, by: str, versioning: str, who: str) -> None:
     async def story() -> None:
-        faces = Faces(native_anonymous=who == "nobody")
+        faces = BothApis(native_anonymous=who == "nobody")
         if before != "an S3 object":  # the bucket did not exist yet, so this creates a version where none would be kept
             assert await faces.request(ROOT, "PUT", NATIVE, "versioned=true", b"old") == 201
         assert await faces.request(ROOT, "PUT", BUCKET) == 200
@@ -94,7 +94,7 @@ def test_after_an_acknowledged_delete_nothing_is_read(before: str, by: str, vers
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("versioning", ["", "Suspended"])
 def test_versions_are_refused_in_a_bucket_that_keeps_none(method: str, versioning: str) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         reply = await faces.reply("alice", method, NATIVE, "versioned=true")
         assert reply.status == 400 and b"versioning" in reply.body
         assert "the-bucket/k" not in faces.node.heads
@@ -103,7 +103,7 @@ def test_versions_are_refused_in_a_bucket_that_keeps_none(method: str, versionin
 
 
 def test_a_native_delete_marker_keeps_its_bucket_as_one_of_s3_does() -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         assert await faces.request("alice", "DELETE", NATIVE) == 200
         assert faces.node.heads["the-bucket/k"].marker
 
@@ -112,7 +112,7 @@ def test_a_native_delete_marker_keeps_its_bucket_as_one_of_s3_does() -> None:
 
 @pytest.mark.parametrize("version", ["1", "01", "0001"])
 def test_no_spelling_of_a_version_passes_by_a_policy_about_it(version: str) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         assert await faces.request("alice", "PUT", KEY, body=b"secret") == 200
         everything = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
         of_version = {"Condition": {"StringEquals": {"s3:VersionId": "1"}}}
@@ -124,7 +124,7 @@ def test_no_spelling_of_a_version_passes_by_a_policy_about_it(version: str) -> N
 
 @pytest.mark.parametrize(("given", "status"), [("*", 201), ('"abc"', 403), (None, 403)])
 def test_only_a_write_that_replaces_nothing_satisfies_a_write_once_policy(given: str | None, status: int) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         puts = {"Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::the-bucket/*"}
         unconditional = {"Condition": {"Null": {"s3:if-none-match": "true"}}}
         await allow(faces, puts | {"Effect": "Allow"}, puts | unconditional | {"Effect": "Deny"})
@@ -148,7 +148,7 @@ def test_only_a_write_that_replaces_nothing_satisfies_a_write_once_policy(given:
     ],
 )
 def test_what_a_native_write_cannot_honour_is_refused(headers: dict[str, str], status: int, who: str) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         assert await faces.request("alice", "PUT", KEY, body=b"kept") == 200
         for method in ("PUT", "DELETE"):
             assert await faces.request(who, method, NATIVE, body=b"x", headers=headers) == status
@@ -159,7 +159,7 @@ def test_what_a_native_write_cannot_honour_is_refused(headers: dict[str, str], s
 
 @pytest.mark.parametrize("query", ["versionId=1", "tagging", "uploadId=1&partNumber=1", "X-Amz-Copy-Source=a%2Fb"])
 def test_arguments_that_a_native_write_does_not_know_are_refused(query: str) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         for method in ("PUT", "DELETE"):
             assert await faces.request("alice", method, NATIVE, query, b"x") == 400
         assert "the-bucket/k" not in faces.node.heads
@@ -168,7 +168,7 @@ def test_arguments_that_a_native_write_does_not_know_are_refused(query: str) -> 
 
 
 def test_the_expected_owner_may_be_the_owner() -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         for owner, status in (("alice", 201), ("bob", 403)):
             expected = {"x-amz-expected-bucket-owner": owner}
             assert await faces.request("alice", "PUT", NATIVE, body=b"x", headers=expected) == status
@@ -186,7 +186,7 @@ def test_the_expected_owner_may_be_the_owner() -> None:
 @pytest.mark.parametrize("size_bytes", [1, 100_000])
 @pytest.mark.parametrize("versioning", ["", "Enabled"])
 def test_a_native_body_has_the_md5_that_its_client_declares(versioning: str, size_bytes: int) -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         body = bytes(size_bytes)
 
         def sent() -> bytes | BodyStream:
@@ -207,7 +207,7 @@ def test_a_native_body_has_the_md5_that_its_client_declares(versioning: str, siz
 
 
 def test_a_write_id_is_that_of_one_media_type() -> None:
-    async def story(faces: Faces) -> None:
+    async def story(faces: BothApis) -> None:
         for media_type, status in (("text/a", 201), ("text/b", 409), ("", 409), ("text/a", 200)):
             headers = {"Content-Type": media_type}
             assert await faces.request("alice", "PUT", NATIVE, body=b"x", write_id="1", headers=headers) == status

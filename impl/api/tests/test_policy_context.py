@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from impl.access.arns import account_id
 from impl.access.condition_keys import KEYS
+from impl.access.names import account_id
 from impl.access.tests.policies import S3, Statement, allow, deny, document
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.s3.access import OF_ANY_KEY
 from impl.api.s3.operations import OPERATIONS
-from impl.api.s3.tests.face import BUCKET
+from impl.api.s3.tests.rig import BUCKET
 from impl.api.s3.tests.test_operations import DOCUMENT, request_with
-from impl.api.tests.faces import Faces, Reply
+from impl.api.tests.both_apis import BothApis, Reply
 
 NAME = BUCKET[1:]
 ALL = [f"{S3}{NAME}", f"{S3}{NAME}/*"]
@@ -24,22 +24,22 @@ PARAMETERS = {key.parameter: key.name for key in KEYS if key.parameter}
 PARAMETERS |= {"?versionId": "s3:versionid", "x-amz-tagging": "s3:RequestObjectTagKeys", "?tagKeys": "aws:TagKeys"}
 
 
-def send(faces: Faces, who: str, method: str, path: str, query: str = "", body: bytes = b"", **more: Any) -> Reply:
+def send(faces: BothApis, who: str, method: str, path: str, query: str = "", body: bytes = b"", **more: Any) -> Reply:
     return asyncio.run(faces.reply(who, method, path, query, body, **more))
 
 
-def protect(faces: Faces, *statements: Statement) -> None:
+def protect(faces: BothApis, *statements: Statement) -> None:
     policy = document(*({"Principal": {"AWS": "bob"}} | statement for statement in statements))
     assert send(faces, "alice", "PUT", BUCKET, "policy", policy.encode()).status == 204
 
 
-def begin(faces: Faces, who: str, headers: Mapping[str, str]) -> str:
+def begin(faces: BothApis, who: str, headers: Mapping[str, str]) -> str:
     """The query that names a new upload of K."""
     response = send(faces, who, "POST", K, "uploads", headers=headers).body.decode()
     return f"uploadId={re.findall('<UploadId>(.*)</UploadId>', response)[0]}"
 
 
-def finish(faces: Faces, upload: str, **headers: str) -> list[int]:
+def finish(faces: BothApis, upload: str, **headers: str) -> list[int]:
     """The statuses of Bob's UploadPartCopy, UploadPart and CompleteMultipartUpload, and of a retry of the last."""
     part = f"{upload}&partNumber=1"
     replies = [send(faces, "bob", "PUT", K, part, headers={"x-amz-copy-source": f"{BUCKET}/source"})]
@@ -51,8 +51,8 @@ def finish(faces: Faces, upload: str, **headers: str) -> list[int]:
 
 
 @pytest.fixture
-def faces() -> Faces:
-    faces = Faces()
+def faces() -> BothApis:
+    faces = BothApis()
     settings = {"x-amz-bucket-object-lock-enabled": "true", "x-amz-object-ownership": "BucketOwnerPreferred"}
     assert send(faces, "alice", "PUT", BUCKET, headers=settings).status == 200
     assert send(faces, "alice", "PUT", f"{BUCKET}/source", body=b"x").status == 200
@@ -60,7 +60,7 @@ def faces() -> Faces:
 
 
 @pytest.mark.parametrize("parameter", PARAMETERS)
-def test_a_parameter_that_an_operation_does_not_use_grants_nothing(faces: Faces, parameter: str) -> None:
+def test_a_parameter_that_an_operation_does_not_use_grants_nothing(faces: BothApis, parameter: str) -> None:
     upload = begin(faces, "alice", {})
     send(faces, "alice", "PUT", K)
     protect(faces, allow("s3:*", ALL, Condition={"Null": {PARAMETERS[parameter]: False}}))
@@ -79,14 +79,14 @@ def test_a_parameter_that_an_operation_does_not_use_grants_nothing(faces: Faces,
         assert send(faces, "bob", method, f"{BLOBS}{NAME}/source", query, headers=headers).status == 403
 
 
-def test_the_source_of_a_copy_is_not_read_with_the_parameters_of_the_write(faces: Faces) -> None:
+def test_the_source_of_a_copy_is_not_read_with_the_parameters_of_the_write(faces: BothApis) -> None:
     protect(faces, allow("s3:*", ALL, Condition={"StringEquals": {"s3:x-amz-acl": "private"}}))
     private = {"x-amz-acl": "private"}
     assert send(faces, "bob", "PUT", K, headers=private).status == 200
     assert send(faces, "bob", "PUT", K, headers=private | {"x-amz-copy-source": f"{NAME}/source"}).status == 403
 
 
-def test_a_denial_is_not_evaded_by_another_spelling(faces: Faces) -> None:
+def test_a_denial_is_not_evaded_by_another_spelling(faces: BothApis) -> None:
     replacing = {"StringEquals": {"s3:x-amz-metadata-directive": "REPLACE", "s3:x-amz-copy-source": f"{NAME}/source"}}
     protect(faces, allow("s3:*", ALL), deny(PUT, ALL, Condition=replacing))
     headers = {"x-amz-copy-source": f"{BUCKET}/%73ource", "x-amz-metadata-directive": "replace"}
@@ -109,7 +109,9 @@ RETAINED = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-un
         ("s3:object-lock-remaining-retention-days", RETAINED),
     ],
 )
-def test_parts_and_completions_have_the_keys_of_their_upload(faces: Faces, key: str, headers: dict[str, str]) -> None:
+def test_parts_and_completions_have_the_keys_of_their_upload(
+    faces: BothApis, key: str, headers: dict[str, str]
+) -> None:
     protect(faces, allow("s3:*", ALL), deny(PUT, ALL, Condition={"Null": {key: True}}))
     assert finish(faces, begin(faces, "alice", {})) == [403] * 4
     assert finish(faces, upload := begin(faces, "bob", headers)) == [200] * 4
@@ -117,7 +119,7 @@ def test_parts_and_completions_have_the_keys_of_their_upload(faces: Faces, key: 
     assert not any("upload" in name for name in send(faces, "bob", "HEAD", K).headers)
 
 
-def test_a_policy_can_demand_conditional_writes_of_multipart_uploads(faces: Faces) -> None:
+def test_a_policy_can_demand_conditional_writes_of_multipart_uploads(faces: BothApis) -> None:
     blind = {"Null": {"s3:if-none-match": True}, "Bool": {"s3:ObjectCreationOperation": True}}
     protect(faces, allow("s3:*", ALL), deny(PUT, ALL, Condition=blind))
     assert finish(faces, upload := begin(faces, "bob", {})) == [200, 200, 403, 403]
@@ -132,7 +134,7 @@ def test_a_policy_can_demand_conditional_writes_of_multipart_uploads(faces: Face
         [allow("s3:ListBucket", ALL), deny("s3:ListBucket", ALL, Condition={"StringLike": {"s3:prefix": "other/*"}})],
     ],
 )
-def test_a_key_is_reported_missing_only_to_a_caller_who_may_list_it(faces: Faces, listing: list[Statement]) -> None:
+def test_a_key_is_reported_missing_only_to_a_caller_who_may_list_it(faces: BothApis, listing: list[Statement]) -> None:
     protect(faces, allow(["s3:GetObject*", PUT], ALL), *listing)
     for key, status in (("home/none", 404), ("other/none", 403)):
         replies = [
@@ -163,7 +165,7 @@ OF_SOURCE = {
     ],
 )
 def test_access_logs_are_delivered_by_a_service_principal(
-    faces: Faces, statement: Statement, is_delivered: bool
+    faces: BothApis, statement: Statement, is_delivered: bool
 ) -> None:
     to = f"<LoggingEnabled><TargetBucket>{NAME}</TargetBucket><TargetPrefix>logs/</TargetPrefix></LoggingEnabled>"
     send(faces, "alice", "PUT", "/logged")
@@ -176,7 +178,7 @@ def test_access_logs_are_delivered_by_a_service_principal(
 
 @pytest.mark.parametrize("acl, owner", [("private", b"bob"), ("bucket-owner-full-control", b"alice")])
 def test_an_upload_is_listed_with_its_initiator_and_the_owner_of_its_object(
-    faces: Faces, acl: str, owner: bytes
+    faces: BothApis, acl: str, owner: bytes
 ) -> None:
     protect(faces, allow("s3:*", ALL))
     for path, query in ((K, begin(faces, "bob", {"x-amz-acl": acl})), (BUCKET, "uploads")):

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from impl.api.native.rights import BLOBS
-from impl.api.tests.faces import ROOT, Faces
+from impl.api.native.inputs import BLOBS
+from impl.api.tests.both_apis import ROOT, BothApis
 from impl.services.objects import versions
 
 MOST = 3
@@ -25,7 +25,7 @@ def test_an_object_with_all_versions_it_may_have_can_be_deleted_and_markers_do_n
 ) -> None:
     monkeypatch.setattr(versions, "VERSIONS_MAX", MOST)
     url, query, path = FACES[face]
-    faces = Faces()
+    faces = BothApis()
 
     async def ask(method: str, write: str, body: bytes = b"") -> bool:
         """Was this write taken? `write` identifies it, so that asking again is a retry."""

@@ -23,7 +23,7 @@ from impl.background import BackgroundTask, Job, every
 from impl.environment import Clock, make_directory_durably
 from impl.errors import DiskFailed
 
-Kind = Literal["change", "denial", "object"]
+AuditKind = Literal["change", "denial", "object"]
 Result = TypeVar("Result")
 
 WAITING_MAX: Final = 20_000
@@ -63,7 +63,7 @@ class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     time_ms: int
-    kind: Kind
+    kind: AuditKind
     node: str
     request_id: str
     operation: str
@@ -86,7 +86,7 @@ class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
 class AuditQuery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The newest `limit` events from `since_ms` on that contain the text `search`. `cursor` is from the last page."""
 
-    kind: Kind | None = None
+    kind: AuditKind | None = None
     search: str = ""
     since_ms: int = 0
     cursor: str = "~"
@@ -111,7 +111,7 @@ class AuditLog(Job):
         self._database = _Database(directory and directory / "events.sqlite", events_max)
         self._thread = ThreadPoolExecutor(1, "audit")
         self._writing = asyncio.Lock()
-        self._waiting: dict[Kind, list[AuditEvent]] = {kind: [] for kind in get_args(Kind)}
+        self._waiting: dict[AuditKind, list[AuditEvent]] = {kind: [] for kind in get_args(AuditKind)}
         self._recorded = Counter({(kind,): 0 for kind in self._waiting})
         self._lost = 0
         self.trouble: str | None = None
@@ -184,7 +184,7 @@ class _Database:
         self.file = file
         self._events_max = events_max
         self._connection: apsw.Connection | None = None
-        self._counts: dict[Kind, Counter[str]] = {}
+        self._counts: dict[AuditKind, Counter[str]] = {}
 
     def insert(self, events: Sequence[AuditEvent]) -> None:
         counts, self._counts = self._counts, {}  # counted anew if the transaction fails
@@ -207,7 +207,7 @@ class _Database:
         if self._connection is not None:
             self._connection.close()
 
-    def _trim(self, kind: Kind, by_source: Counter[str]) -> None:
+    def _trim(self, kind: AuditKind, by_source: Counter[str]) -> None:
         while (excess := by_source.total() - self._events_max) > 0:
             ((source, count),) = by_source.most_common(1)
             dropped = min(excess, count // 10 + 1)  # then another source may be the largest

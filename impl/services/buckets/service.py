@@ -24,7 +24,7 @@ from impl.services.encryption.service import Encryption
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.uploads import UploadRegisters
 from impl.services.objects.writers import Writers
-from impl.services.outbox.entries import Origin
+from impl.services.outbox import Origin
 from impl.services.registers import PathQueues
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import START, Bucket, check_bucket_name

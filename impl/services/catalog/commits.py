@@ -16,12 +16,11 @@ import structlog
 from msgspec.structs import replace
 
 from impl.errors import AmberioError
-from impl.services.catalog.entries import Entry, dotted
+from impl.services.catalog.entries import CatalogEntry, dotted
 from impl.services.catalog.errors import AlreadyExists, Forbidden, NoSuchFile, NoSuchNamespace
-from impl.services.catalog.files import Files
+from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats import jobs, rebase, tables
-from impl.services.catalog.formats.tables import Change, Json
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.formats.tables import Json, TableChange
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 from impl.services.encryption.envelope import Method
@@ -30,7 +29,7 @@ _VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")
 log = structlog.get_logger(__name__)
 
 
-class Version(NamedTuple):
+class MetadataFile(NamedTuple):
     """A metadata file. `totals` are for the metrics, where they are at hand.
 
     `obsolete` are earlier metadata files, to be deleted once this one is committed.
@@ -47,7 +46,7 @@ class Version(NamedTuple):
         return ({"metadata-location": self.location} if self.location else {}) | {"metadata": msgspec.Raw(self.content)}
 
 
-async def after_commit(table: Resource, version: Version) -> None:
+async def after_commit(table: Resource, version: MetadataFile) -> None:
     """Update the metrics, and delete the obsolete files. Never raises: the commit has succeeded."""
     if version.totals is not None:
         table.warehouse.catalog.metrics.observe(table.label, version.totals)
@@ -58,20 +57,20 @@ async def after_commit(table: Resource, version: Version) -> None:
         log.warning("old metadata files were not deleted", table=table.label, reason=str(error))
 
 
-async def current(resource: Resource) -> Version:
+async def current(resource: Resource) -> MetadataFile:
     """The current metadata, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
     return await read_version(await resource.metadata_file(), resource.entry.metadata_location)
 
 
-async def read_version(files: Files, location: str) -> Version:
+async def read_version(files: Files, location: str) -> MetadataFile:
     """A metadata file. Writers can replace it, and it is pasted into answers, so it must be one JSON value."""
     content = await files.read(location)
     with tables.refusing(f"{location} is not JSON"):
         msgspec.json.decode(content, type=msgspec.Raw)
-    return Version(location, content)
+    return MetadataFile(location, content)
 
 
-async def apply(named: Resource, change: Change, transaction: Transaction[Entry]) -> Version:
+async def apply(named: Resource, change: TableChange, transaction: Transaction[CatalogEntry]) -> MetadataFile:
     """Add a commit to a transaction, and write its metadata. Raises CommitFailed if a requirement does not hold."""
     resource = admitted(await named.within(transaction), change)
     catalog, action = resource.warehouse.catalog, f"Update{resource.kind.title()}"
@@ -90,7 +89,7 @@ async def apply(named: Resource, change: Change, transaction: Transaction[Entry]
     return await publish(resource, action, metadata, transaction, files.encryption)
 
 
-def relocated(resource: Resource, entry: Entry, location: str) -> Entry:
+def relocated(resource: Resource, entry: CatalogEntry, location: str) -> CatalogEntry:
     """An entry at a location that the caller has chosen. Another key's schedule does not follow it there."""
     resource.check_choice(location, resource.name)
     resource.check_prefixes(location)
@@ -101,9 +100,9 @@ async def publish(
     resource: Resource,
     action: str,
     metadata: jobs.Metadata,
-    transaction: Transaction[Entry],
+    transaction: Transaction[CatalogEntry],
     source: Method | None = None,
-) -> Version:
+) -> MetadataFile:
     """Write a new metadata file, and have the entry name it. Spec: Begin, which must follow the entry's Read.
 
     `source` is the encryption of the file that it replaces.
@@ -114,10 +113,10 @@ async def publish(
     await files.write(location, metadata.content, source)
     transaction.undo.append(partial(files.delete, location))
     transaction.put(resource.path, replace(entry, metadata_location=location))
-    return Version(location, metadata.content, metadata.totals, [files.at(each) for each in metadata.obsolete])
+    return MetadataFile(location, metadata.content, metadata.totals, [files.at(each) for each in metadata.obsolete])
 
 
-async def claim(resource: Resource, transaction: Transaction[Entry]) -> None:
+async def take_name(resource: Resource, transaction: Transaction[CatalogEntry]) -> None:
     """Take a free name, and count it in its namespace. Raises AlreadyExists, NoSuchNamespace, Forbidden."""
     check_free(await resource.within(transaction))
     await count(resource, 1, transaction)
@@ -130,7 +129,7 @@ def check_free(resource: Resource) -> None:
         raise AlreadyExists(f"{found.kind.title()}{other} already exists: {dotted(resource.name)}")
 
 
-async def count(member: Resource, more: int, transaction: Transaction[Entry]) -> None:
+async def count(member: Resource, more: int, transaction: Transaction[CatalogEntry]) -> None:
     """Count a member in or out. This makes quotas exact, and keeps a namespace from being dropped meanwhile."""
     name = member.name[:-1]
     if not name or (entry := await transaction.get(member.parent_path)) is None:
@@ -140,16 +139,18 @@ async def count(member: Resource, more: int, transaction: Transaction[Entry]) ->
     transaction.put(member.parent_path, replace(entry, members=entry.members + more))
 
 
-def admitted(resource: Resource, change: Change) -> Resource:
+def admitted(resource: Resource, change: TableChange) -> Resource:
     return resource.require(("Create" if change.creates else "Update") + resource.kind.title())
 
 
-async def _create_staged(table: Resource, metadata: jobs.Metadata, transaction: Transaction[Entry]) -> Version:
-    await claim(table, transaction)
+async def _create_staged(
+    table: Resource, metadata: jobs.Metadata, transaction: Transaction[CatalogEntry]
+) -> MetadataFile:
+    await take_name(table, transaction)
     location = metadata.directory
     table.check_prefixes(location)
     entry, staged = (
-        Entry("table", location=location, is_managed=True, creation_id=table.warehouse.catalog.random.token()),
+        CatalogEntry("table", location=location, is_managed=True, creation_id=table.warehouse.catalog.random.token()),
         table.warehouse.staged_path(table.name, location),
     )
     if await table.warehouse.catalog.store.get(staged) is not None and await transaction.get(staged) is not None:

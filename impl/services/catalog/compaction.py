@@ -4,20 +4,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from impl.services.catalog.commits import Version, after_commit, apply, copies_of
-from impl.services.catalog.entries import Entry, Plan, is_within
+from impl.services.catalog.commits import MetadataFile, after_commit, apply, copies_of
+from impl.services.catalog.entries import CatalogEntry, MaintenancePlan, is_within
 from impl.services.catalog.errors import CatalogError, CommitFailed, NoSuchFile
-from impl.services.catalog.files import Files
+from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats import jobs
-from impl.services.catalog.formats.tables import Change, Json
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.formats.tables import Json, TableChange
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 
 ACTION: Final = "MaintainTable"
 
 
-async def maintain(table: Resource, plan: Plan) -> dict[str, int]:
+async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
     """Carry out a plan, and return how much each step has done."""
     done = {}
     if plan.compact_below_bytes is not None:
@@ -52,11 +51,11 @@ async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
     return (files, copies) if copies.may_all("s3:GetObject") and copies.may_all("s3:DeleteObject") else (files,)
 
 
-async def summary_of(table: Resource, file: Files) -> jobs.Summary:
+async def summary_of(table: Resource, file: Files) -> jobs.TableSummary:
     return await table.warehouse.catalog.run(partial(jobs.summarize, file.directory), JobFiles(file))
 
 
-async def _metadata_file(table: Resource, transaction: Transaction[Entry]) -> Files:
+async def _metadata_file(table: Resource, transaction: Transaction[CatalogEntry]) -> Files:
     """The table's metadata file now, if the table still is where it was."""
     now = (await table.within(transaction)).require(ACTION)
     summary = await summary_of(table, file := await now.metadata_file())
@@ -66,7 +65,7 @@ async def _metadata_file(table: Resource, transaction: Transaction[Entry]) -> Fi
     return file
 
 
-def _check_collectable(table: Resource, summary: jobs.Summary) -> None:
+def _check_collectable(table: Resource, summary: jobs.TableSummary) -> None:
     if not summary.collectable:
         raise CatalogError(f"{table.label} has gc.enabled=false: other tables may use its files")
 
@@ -77,7 +76,7 @@ async def _compact(table: Resource, below_bytes: int) -> int:
     merge = partial(jobs.merge_files, table.entry.metadata_location, below_bytes)
     added, removed = await catalog.run(merge, files, is_long=True)
 
-    async def commit(transaction: Transaction[Entry]) -> Version:
+    async def commit(transaction: Transaction[CatalogEntry]) -> MetadataFile:
         file, now_ms = await _metadata_file(table, transaction), catalog.clock.now_ms()
         change = await catalog.run(partial(jobs.replace_files, file.directory, added, removed, now_ms), files)
         if change is None:
@@ -92,13 +91,13 @@ async def _compact(table: Resource, below_bytes: int) -> int:
 async def _expire(table: Resource, after_s: int, keep: int) -> int:
     catalog = table.warehouse.catalog
 
-    async def commit(transaction: Transaction[Entry]) -> tuple[int, Version] | None:
+    async def commit(transaction: Transaction[CatalogEntry]) -> tuple[int, MetadataFile] | None:
         file = await _metadata_file(table, transaction)
         job = partial(jobs.expire, file.directory, catalog.clock.now_ms(), after_s * 1000, keep)
         refs, ids = await catalog.run(job, JobFiles(file))
         updates: list[Json] = [{"action": "remove-snapshot-ref", "ref-name": name} for name in refs]
         updates += [{"action": "remove-snapshots", "snapshot-ids": ids}] if ids else []
-        return (len(ids), await apply(table, Change([], updates), transaction)) if updates else None
+        return (len(ids), await apply(table, TableChange([], updates), transaction)) if updates else None
 
     if (expired := await catalog.store.change(table.path, commit)) is None:
         return 0

@@ -6,7 +6,7 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from impl.access.iam.sessions import Session
+from impl.access.iam.sessions import IamSession
 from impl.access.principal import Bindings
 from impl.model import Attributes
 from impl.services.catalog.errors import CatalogError
@@ -18,7 +18,7 @@ _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f/\\*?$%#~]|^\.|^_(?=filtered$)")
 
 Name = tuple[str, ...]
 """The levels of a namespace, followed by the name of a table or view if it means one. () is the warehouse."""
-Kind = Literal["namespace", "table", "view", "staged"]
+EntryKind = Literal["namespace", "table", "view", "staged"]
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 
 
@@ -41,7 +41,7 @@ class DataFilter(Document, frozen=True):
     principal_ids: tuple[str, ...] = ()
 
 
-class Plan(Document, frozen=True):
+class MaintenancePlan(Document, frozen=True):
     """What maintenance does; a step is left out if its field is null."""
 
     compact_below_bytes: Count | None = None
@@ -50,16 +50,16 @@ class Plan(Document, frozen=True):
     orphans_after_s: Count | None = None
 
 
-class Schedule(Document, frozen=True):
+class MaintenanceSchedule(Document, frozen=True):
     """Maintenance that runs by itself, with the current rights of the `key` that asked for it."""
 
-    plan: Plan
+    plan: MaintenancePlan
     every_s: int
-    key: Session
+    key: IamSession
     due_ms: int = 0
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """The content of one register.
 
     Of a table or view: `location` is the directory of its files. It `is_managed` if the server or the bucket's owner
@@ -70,19 +70,19 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     `bindings` are those of each role, and under "" those of `policy`.
     """
 
-    kind: Kind
+    kind: EntryKind
     metadata_location: str = ""
     location: str = ""
     is_managed: bool = False
     creation_id: str = ""
     filters: tuple[DataFilter, ...] = ()
-    schedule: Schedule | None = None
+    schedule: MaintenanceSchedule | None = None
 
     properties: dict[str, str] = {}
     members: int = 0
     members_max: int | None = None
     location_prefix: str = ""
-    storage_key: Session | None = None
+    storage_key: IamSession | None = None
 
     policy: str = ""
     roles: dict[str, tuple[str, ...]] = {}
@@ -96,7 +96,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
         return (("kind", self.kind), ("location", self.location), ("metadata", self.metadata_location), *due)
 
 
-BLANK: Final = Entry("namespace")
+BLANK: Final = CatalogEntry("namespace")
 """Stands for a level that has no register: namespaces need no parent."""
 
 

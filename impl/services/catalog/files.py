@@ -4,11 +4,13 @@ Clients write the metadata, manifests and logs in which locations are found, so 
 """
 
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from impl.access.credentials import Identity
-from impl.model import PATH_BYTES_MAX, Head
+from impl.errors import AmberioError
+from impl.model import PART_BYTES, PATH_BYTES_MAX, Head
 from impl.protocol.change import NO_CONDITION
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
@@ -17,7 +19,7 @@ from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.streams import Content
 from impl.services.objects.versions import delete_current
-from impl.services.outbox.entries import Origin
+from impl.services.outbox import Origin
 from impl.services.registers import walk
 from impl.services.rules.bucket import Bucket
 
@@ -119,3 +121,49 @@ def key_of(bucket: Bucket, location: str) -> str:
     if len(location.encode()) > PATH_BYTES_MAX or "\0" in location:
         raise CatalogError(f"{location[:200]!r} contains NUL, or has more than {PATH_BYTES_MAX} bytes")
     return location.removeprefix(start)
+
+
+class Piece(NamedTuple):
+    """Part of a file, with the generation and the size of the whole."""
+
+    content: bytes
+    generation: int
+    size_bytes: int
+
+
+class JobFiles:
+    """The host of a job. A location is used with the rights of the first of `directories` that contains it.
+
+    What is written derives from what was read, so it gets the strongest `encryption` of any file that was read before.
+    """
+
+    def __init__(self, *directories: Files) -> None:
+        self.encryption: Method | None = None
+        self._directories = directories
+        self._written: list[str] = []
+
+    async def read(self, location: str, start: int, length: int = PART_BYTES) -> Piece:
+        """Up to `length` bytes from `start`. Raises Forbidden, NoSuchFile."""
+        head, content = await self._of(location).open(location)
+        if content.key is not None and (self.encryption is None or self.encryption.mode != "aws:kms"):
+            self.encryption = content.key.envelope.method
+        start, end = (min(offset, head.size_bytes) for offset in (start, start + length))
+        return Piece(await content.read(start, end), head.generation, head.size_bytes)
+
+    async def write(self, location: str, body: bytes) -> None:
+        """Write a file, unless it exists. Raises Forbidden, QuotaExceeded."""
+        await self._of(location).write(location, body, self.encryption)
+        self._written.append(location)
+
+    async def times_ms(self, directory: str) -> dict[str, int]:
+        """See `Files.times_ms`."""
+        return await self._of(directory).at(directory).times_ms()
+
+    async def discard(self) -> None:
+        """Delete the files that were written, as far as that is possible. Maintenance removes the rest."""
+        while self._written:
+            with suppress(AmberioError):
+                await self._of(location := self._written.pop()).delete(location)
+
+    def _of(self, location: str) -> Files:
+        return next((each for each in self._directories if is_within(location, each.directory)), self._directories[-1])

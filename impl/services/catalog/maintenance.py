@@ -14,7 +14,7 @@ from impl.errors import AmberioError
 from impl.model import Head, attribute
 from impl.protocol.change import Condition
 from impl.request_scope import DocumentBudget, request_scope
-from impl.services.catalog.entries import Entry, Schedule
+from impl.services.catalog.entries import CatalogEntry, MaintenanceSchedule
 from impl.services.catalog.errors import NoSuchWarehouse
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import RECORDS, START, Transaction
@@ -71,7 +71,7 @@ async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:
     """The node that moves the due time does the work."""
     from impl.services.catalog.compaction import maintain  # late: it needs pyiceberg
 
-    async def take(transaction: Transaction[Entry]) -> Schedule | None:
+    async def take(transaction: Transaction[CatalogEntry]) -> MaintenanceSchedule | None:
         entry = await transaction.get(path)
         if entry is None or entry.schedule is None or entry.schedule.due_ms > now_ms:
             return None

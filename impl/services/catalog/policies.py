@@ -11,7 +11,7 @@ from impl.access.policy import Policy
 from impl.access.policy.parser import parse_attached
 from impl.access.principal import Bindings
 from impl.memoize import memoize
-from impl.services.catalog.entries import Entry, Name, dotted, slashed
+from impl.services.catalog.entries import CatalogEntry, Name, dotted, slashed
 
 ARN: Final = "arn:aws:iceberg:::"
 _BY_S3: Final = {
@@ -50,7 +50,7 @@ def of_role(role: str, principals: Sequence[str], effect: str = "Allow") -> str:
     return msgspec.json.encode({"Statement": [statement]}).decode()
 
 
-def documents(name: Name, levels: Sequence[Entry]) -> Iterator[tuple[str, str, Bindings]]:
+def documents(name: Name, levels: Sequence[CatalogEntry]) -> Iterator[tuple[str, str, Bindings]]:
     """The policies that apply to a name, from the warehouse down, each between its level and its bindings."""
     for depth, entry in enumerate(levels):
         level = dotted(name[:depth]) or "the warehouse"

@@ -12,14 +12,13 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from impl.access.authorizer import not_authorized, request_of
-from impl.access.evaluator import Protection, Verdict, evaluate
+from impl.access.evaluator import Evaluation, Protection, evaluate
 from impl.access.policy import Policy
 from impl.access.policy_conditions import of_tags
 from impl.services.catalog import policies
-from impl.services.catalog.entries import BLANK, DataFilter, Entry, Kind, Name, dotted, is_within, slashed
+from impl.services.catalog.entries import BLANK, CatalogEntry, DataFilter, EntryKind, Name, dotted, is_within, slashed
 from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchNamespace, NoSuchTable, NoSuchView
-from impl.services.catalog.files import Files, key_of
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.files import Files, JobFiles, key_of
 from impl.services.catalog.store import Transaction
 from impl.services.catalog.warehouse import Warehouse
 
@@ -29,24 +28,24 @@ class Resource:
     """What a caller has named. `found` is in its register, and `ancestors` in those above, from the warehouse down."""
 
     warehouse: Warehouse
-    kind: Kind
+    kind: EntryKind
     name: Name
-    ancestors: tuple[Entry, ...]
-    found: Entry | None = None
+    ancestors: tuple[CatalogEntry, ...]
+    found: CatalogEntry | None = None
 
     @classmethod
-    async def find(cls, warehouse: Warehouse, kind: Kind, name: Name) -> "Resource":
+    async def find(cls, warehouse: Warehouse, kind: EntryKind, name: Name) -> "Resource":
         """Read what there is; this checks no right."""
         store = warehouse.catalog.store
         above = [await store.get(warehouse.namespace_path(name[:depth])) or BLANK for depth in range(len(name))]
         resource = cls(warehouse, kind, name, tuple(above))
         return resource.having(await store.get(resource.path))
 
-    def having(self, entry: Entry | None) -> "Resource":
+    def having(self, entry: CatalogEntry | None) -> "Resource":
         """The same name with another entry."""
         return replace(self, found=entry)
 
-    async def within(self, transaction: Transaction[Entry]) -> "Resource":
+    async def within(self, transaction: Transaction[CatalogEntry]) -> "Resource":
         """The same name as a transaction reads it. It may be another table by now, so check rights again."""
         return self.having(await transaction.get(self.path))
 
@@ -66,7 +65,7 @@ class Resource:
         return dotted((self.warehouse.bucket.name, *self.name))
 
     @property
-    def entry(self) -> Entry:
+    def entry(self) -> CatalogEntry:
         """Its entry. Raises NoSuchNamespace, NoSuchTable or NoSuchView."""
         if self.found is not None and self.found.kind == self.kind:
             return self.found
@@ -76,7 +75,7 @@ class Resource:
         raise missing(f"{self.kind.title()} does not exist: {dotted(self.name)}")
 
     @property
-    def levels(self) -> tuple[Entry, ...]:
+    def levels(self) -> tuple[CatalogEntry, ...]:
         """The entries from the warehouse down to its own."""
         return (*self.ancestors, self.found or BLANK)
 
@@ -96,13 +95,13 @@ class Resource:
             each for each in self.found.filters if not names.isdisjoint((*each.principals, *each.principal_ids))
         )
 
-    def decide(self, action: str) -> Verdict:
+    def decide(self, action: str) -> Evaluation:
         """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse for ever."""
         warehouse, verdict, s3_action = self.warehouse, self._by_catalog(action), policies.S3_ACTION[action]
         if warehouse.authorizer.may_all or (warehouse.is_owner and action in ("GetPolicy", "PutPolicy")):
-            return Verdict("allowed", verdict.request, why="the warehouse is the caller's own")
+            return Evaluation("allowed", verdict.request, why="the warehouse is the caller's own")
         if self.filters and action not in policies.READING:
-            return Verdict("explicitDeny", verdict.request, why="a data filter applies to the caller")
+            return Evaluation("explicitDeny", verdict.request, why="a data filter applies to the caller")
         by_s3 = warehouse.authorizer.decide(s3_action, None if "Bucket" in s3_action else f"{slashed(self.name)}/")
         if by_s3.outcome == "explicitDeny" or (by_s3 and self._policy is None and verdict.outcome == "implicitDeny"):
             return by_s3
@@ -167,7 +166,7 @@ class Resource:
     def _policy(self) -> Policy | None:
         return policies.combined(tuple(policies.documents(self.name, self.levels)))
 
-    def _by_catalog(self, action: str) -> Verdict:
+    def _by_catalog(self, action: str) -> Evaluation:
         bucket, principal, policy = self.warehouse.bucket, self.warehouse.identity.principal, self._policy
         properties = self.warehouse.properties.with_parameters(of_tags("aws:resourcetag/", self.tags))
         arn = policies.arn_of(bucket.name, self.name)

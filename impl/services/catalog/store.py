@@ -50,14 +50,14 @@ V = TypeVar("V", bound=Value)
 T = TypeVar("T")
 
 
-class Key(NamedTuple):
+class IdempotencyKey(NamedTuple):
     """An idempotency key, with the time at which its client made it."""
 
     made_ms: int
     digest: bytes
 
     @classmethod
-    def of(cls, text: str, scope: str, now_ms: int) -> "Key":
+    def of(cls, text: str, scope: str, now_ms: int) -> "IdempotencyKey":
         """The key in a header. Keys of different scopes never collide. Raises CatalogError."""
         with suppress(ValueError):
             parsed = uuid.UUID(text)
@@ -70,10 +70,10 @@ class _State(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
     """`keys` are those of the latest changes. No key that was made after `forgotten_ms` has been forgotten."""
 
     value: V | None = None
-    keys: tuple[Key, ...] = ()
+    keys: tuple[IdempotencyKey, ...] = ()
     forgotten_ms: int = -1
 
-    def after(self, value: V | None, key: Key | None) -> "_State[V]":
+    def after(self, value: V | None, key: IdempotencyKey | None) -> "_State[V]":
         keys = self.keys if key is None else tuple(sorted((*self.keys, key)))
         if len(keys) > KEYS_MAX:
             return _State(value, keys[1:], keys[0].made_ms)
@@ -98,7 +98,7 @@ class Transaction(Generic[V]):
     `undo` takes what is to be done if it has certainly failed, such as deleting a file that it wrote.
     """
 
-    def __init__(self, read: Callable[[str], Awaitable[tuple[str, _State[V]]]], key: Key | None) -> None:
+    def __init__(self, read: Callable[[str], Awaitable[tuple[str, _State[V]]]], key: IdempotencyKey | None) -> None:
         self.key = key
         self.seen: dict[str, tuple[str, _State[V]]] = {}
         self.values: dict[str, V | None] = {}
@@ -124,7 +124,7 @@ class Transaction(Generic[V]):
         self.values[path] = value
 
 
-class Store(Generic[V]):
+class TransactionalStore(Generic[V]):
     """Registers with values of one type. `counts` has the outcomes of attempts, for the metrics."""
 
     def __init__(self, kind: type[V], node: ObjectNode, clock: Clock, random: Random) -> None:
@@ -150,7 +150,7 @@ class Store(Generic[V]):
                 yield path, dict(value.summary)
 
     async def change(
-        self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: Key | None = None
+        self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: IdempotencyKey | None = None
     ) -> T | None:
         """Commit what `decide` does, and return its result; None if the change with this key was made before.
 

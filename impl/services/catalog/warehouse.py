@@ -1,34 +1,74 @@
-"""A node's catalog, and one warehouse in it as a caller has opened it.
+"""A node's catalog with its metrics, and one warehouse in it as a caller has opened it.
 
 A warehouse is a bucket. The paths of its registers contain the bucket's creation id, so that a later bucket of the same
 name inherits neither tables nor policies.
 """
 
 import hashlib
-from collections.abc import Awaitable, Callable
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import ANONYMOUS, Identity
-from impl.access.iam.sessions import Session
+from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
 from impl.errors import AmberioError
 from impl.s3_errors import InvalidAccessKeyId
 from impl.services.buckets.service import Buckets
-from impl.services.catalog.entries import Entry, Name, decoded, encoded
+from impl.services.catalog.entries import CatalogEntry, Name, decoded, encoded
 from impl.services.catalog.errors import Forbidden, NoSuchWarehouse
-from impl.services.catalog.files import SCHEME, Files
-from impl.services.catalog.job_files import JobFiles
-from impl.services.catalog.metrics import LakehouseMetrics
-from impl.services.catalog.store import START, Store
+from impl.services.catalog.files import SCHEME, Files, JobFiles
+from impl.services.catalog.store import START, TransactionalStore
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
 from impl.workers.pool import Workers
 
+TABLES_MAX: Final = 200
+"""Only the tables that were changed last have series of their own."""
+
 Host = TypeVar("Host", bound=JobFiles)
 T = TypeVar("T")
+
+
+class LakehouseMetrics(Collector):
+    """Counters by the one label of each family. `changes` is the store's."""
+
+    def __init__(self, changes: Counter[str]) -> None:
+        changes.update(committed=0)
+        self.changes = changes
+        self.decisions = Counter(allowed=0, denied=0)
+        self.maintenance = Counter(compacted_files=0, expired_snapshots=0, removed_orphans=0, failures=0)
+        self.reports = Counter[str]()
+        self.shared_bytes = 0
+        self._tables: dict[str, dict[str, int]] = {}
+
+    def observe(self, table: str, totals: dict[str, int]) -> None:
+        """Note the size of a table; without totals, that it is gone."""
+        self._tables.pop(table, None)
+        self._tables[table] = totals
+        if len(self._tables) > TABLES_MAX:
+            del self._tables[next(iter(self._tables))]
+
+    def collect(self) -> Iterator[Metric]:
+        """The families."""
+        for family, counts in (
+            (metrics.ICEBERG_CHANGES, self.changes),
+            (metrics.ICEBERG_DECISIONS, self.decisions),
+            (metrics.ICEBERG_MAINTENANCE, self.maintenance),
+            (metrics.ICEBERG_REPORTS, self.reports),
+        ):
+            yield family.by({(label,): count for label, count in counts.items()})
+        yield metrics.ICEBERG_TABLE_SIZE.by(
+            {(table, unit): total for table, totals in self._tables.items() for unit, total in totals.items()}
+        )
+        yield metrics.SHARED_BYTES.of(self.shared_bytes)
 
 
 class Catalog:
@@ -40,7 +80,7 @@ class Catalog:
         self.region = buckets.region
         self.is_open = is_open
         self.node, self.clock, self.random = buckets.node, buckets.clock, buckets.random
-        self.store = Store(Entry, self.node, self.clock, self.random)
+        self.store = TransactionalStore(CatalogEntry, self.node, self.clock, self.random)
         self.metrics = LakehouseMetrics(self.store.counts)
         self.copying = PathQueues()
         self._workers = workers
@@ -51,13 +91,13 @@ class Catalog:
             raise NoSuchWarehouse(f"Warehouse does not exist: {name[:100]}; create a bucket of that name")
         return Warehouse(self, bucket, identity, properties)
 
-    async def reference_to(self, identity: Identity) -> Session:
+    async def reference_to(self, identity: Identity) -> IamSession:
         """A reference to the caller's key, for work that is done later. It holds no secret. Raises Forbidden."""
         if identity.token:
             raise Forbidden("this outlasts temporary credentials; sign the request with an access key")
-        return Session() if identity.anonymous else await self.directory.session_of(identity)
+        return IamSession() if identity.anonymous else await self.directory.session_of(identity)
 
-    async def holder_of(self, key: Session) -> Identity:
+    async def holder_of(self, key: IamSession) -> Identity:
         """The holder of such a key, with the rights that it has now. Raises Forbidden if it was revoked."""
         try:
             identity = (await self.directory.credential(key.origin)).identity if key.origin else ANONYMOUS

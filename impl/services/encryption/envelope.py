@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV
 
 from impl.errors import BadSeal
 from impl.model import ENVELOPE, STORED_BYTES, Attributes
-from impl.services.encryption.frames import Run, stored_bytes
+from impl.services.encryption.frames import SegmentRun, stored_bytes
 
 Mode = Literal["AES256", "aws:kms", "customer"]
 """SSE-S3, SSE-KMS and SSE-C."""
@@ -33,7 +33,7 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
 
     method: Method
     wrapped_key: str
-    layout: tuple[Run, ...] = ()
+    layout: tuple[SegmentRun, ...] = ()
     private: bytes = b""
 
     @property

@@ -24,7 +24,7 @@ OVERHEAD_BYTES: Final = NONCE_BYTES + 16
 _PLACE: Final = struct.Struct(">IQ")
 
 
-class Run(NamedTuple):
+class SegmentRun(NamedTuple):
     """Segments with consecutive numbers and the same size in plaintext."""
 
     first: int
@@ -42,14 +42,14 @@ class Frame(NamedTuple):
     stored_end: int
 
 
-def runs_of(segments: Iterable[tuple[int, int]]) -> tuple[Run, ...]:
+def runs_of(segments: Iterable[tuple[int, int]]) -> tuple[SegmentRun, ...]:
     """The layout of a body whose segments have these numbers and sizes."""
-    runs: list[Run] = []
+    runs: list[SegmentRun] = []
     for number, size_bytes in segments:
         if runs and (runs[-1].first + runs[-1].segments, runs[-1].size_bytes) == (number, size_bytes):
             runs[-1] = runs[-1]._replace(segments=runs[-1].segments + 1)
         else:
-            runs.append(Run(number, 1, size_bytes))
+            runs.append(SegmentRun(number, 1, size_bytes))
     return tuple(runs)
 
 
@@ -58,7 +58,7 @@ def stored_bytes(size_bytes: int) -> int:
     return size_bytes + -(-size_bytes // FRAME_BYTES) * OVERHEAD_BYTES
 
 
-def covering(layout: Sequence[Run], start: int, end: int) -> Iterator[Frame]:
+def covering(layout: Sequence[SegmentRun], start: int, end: int) -> Iterator[Frame]:
     """The frames that hold the bytes [start, end) of the plaintext, in order."""
     run_start = run_stored = 0
     for run in layout:

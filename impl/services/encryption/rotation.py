@@ -39,7 +39,7 @@ from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import key_name
-from impl.services.outbox.registers import Outboxes
+from impl.services.outbox import Outboxes
 from impl.services.registers import amend_version
 from impl.services.stores import require_complete, walk_stores
 

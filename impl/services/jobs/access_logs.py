@@ -16,16 +16,16 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.access.acl import LOG_SERVICE
-from impl.access.arns import resource_of
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import Identity
+from impl.access.names import resource_of
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.access.principal import of_service
 from impl.background import CLOSE_S, BackgroundTask, Job
 from impl.errors import AmberioError
 from impl.s3_errors import AccessDenied
 from impl.services.buckets.service import Buckets
-from impl.services.outbox.entries import Origin
+from impl.services.outbox import Origin
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import DAY_MS

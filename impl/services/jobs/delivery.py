@@ -9,7 +9,7 @@ import msgspec
 
 from impl.config.apis import TargetSettings
 from impl.model import NULL_VERSION
-from impl.services.outbox.entries import Delivery, Entry
+from impl.services.outbox import Delivery, OutboxEntry
 
 
 class Body(NamedTuple):
@@ -48,7 +48,7 @@ class DeliveryClient(Protocol):
         """Send a signed request to an S3 store. `url` is the path and the query, percent-encoded."""
 
 
-def message(path: str, entry: Entry, delivery: Delivery, region: str) -> bytes:
+def message(path: str, entry: OutboxEntry, delivery: Delivery, region: str) -> bytes:
     """The JSON for a confirmed change ("Event message structure", Amazon S3 User Guide).
 
     Its sequencer orders the events of a key. The time comes first in it, because generations repeat after a restore or

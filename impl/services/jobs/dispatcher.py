@@ -20,8 +20,7 @@ from impl.services.buckets.service import Buckets
 from impl.services.jobs.delivery import DeliveryClient, message
 from impl.services.jobs.replicator import RemoteOf, Replicator
 from impl.services.objects import events
-from impl.services.outbox.entries import ABANDON_MS, Delivery, Entry, delivered, next_for
-from impl.services.outbox.registers import START, Waiting
+from impl.services.outbox import ABANDON_MS, START, Delivery, OutboxEntry, Waiting, delivered, next_for
 from impl.services.registers import is_ours
 from impl.services.stores import require_not_hidden
 
@@ -141,7 +140,7 @@ class Dispatcher(Job):
             entries = await self._outboxes.update(path, partial(delivered, entry=entry, delivery=delivery))
             self._outcomes[target, outcome] += 1
 
-    async def _deliver(self, path: str, entry: Entry, delivery: Delivery) -> str:
+    async def _deliver(self, path: str, entry: OutboxEntry, delivery: Delivery) -> str:
         """Returns the outcome for the metrics. Raises AmberioError if it must be tried again."""
         target, destination = self._targets.get(delivery.target), delivery.destination
         if not await self._is_wanted(path, entry, delivery):
@@ -155,7 +154,7 @@ class Dispatcher(Job):
         await self._delivery_client.notify(target, message(path, entry, delivery, self._buckets.region))
         return "delivered"
 
-    async def _is_wanted(self, path: str, entry: Entry, delivery: Delivery) -> bool:
+    async def _is_wanted(self, path: str, entry: OutboxEntry, delivery: Delivery) -> bool:
         """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
         name = path.partition("/")[0]
         if (bucket := await self._buckets.find(name)) is None:

@@ -13,10 +13,9 @@ from impl.node.interface import ObjectNode
 from impl.protocol.retention import ObjectLock, lock_of
 from impl.services.encryption.service import Encryption
 from impl.services.encryption.streams import Content
-from impl.services.outbox.entries import Entry
-from impl.services.outbox.registers import Outboxes
+from impl.services.outbox import OutboxEntry, Outboxes
 from impl.services.registers import amend_version
-from impl.services.rules.notification import Event
+from impl.services.rules.notification import EventName
 from impl.services.rules.replication import STATUS, Destination, Stamp, identity_of
 
 _COPY: Final = STATE_START + "replica"
@@ -25,11 +24,11 @@ _COPY: Final = STATE_START + "replica"
 log = structlog.get_logger(__name__)
 
 
-class Refused(AmberioError):
+class ReplicaRefused(AmberioError):
     """The store will never take this change."""
 
 
-class Outdated(AmberioError):
+class ReplicaOutdated(AmberioError):
     """The store has reached this change's position, with `latest`. `copy` is its id for this very version, if any."""
 
     def __init__(self, text: str, latest: Stamp, copy: str | None) -> None:
@@ -47,7 +46,7 @@ class RemoteObject(Protocol):
     async def add_delete_marker(self) -> None:
         """Hide its current version."""
 
-    async def amend(self, copy: str, event: Event, version: Head, lock: ObjectLock) -> None:
+    async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
         """Give the version with the id `copy` what the event has changed: tags, retention or legal hold."""
 
 
@@ -65,7 +64,7 @@ class Replicator:
         self._remote_of = remote_of
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
-    async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: Entry) -> bool:
+    async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> bool:
         """False if the destination refuses the change for good. Raises AmberioError if it must be tried again.
 
         A version that was deleted meanwhile is skipped.
@@ -78,19 +77,19 @@ class Replicator:
         try:
             try:
                 await self._repeat(target, destination, stamp, path, entry, version)
-            except Outdated as outdated:
+            except ReplicaOutdated as outdated:
                 if outdated.copy is not None:
                     await self.record(path, entry, "COMPLETED", _place(target, destination) + outdated.copy)
                 elif await self._must_follow(outdated.latest, path, entry):
                     stamp = stamp._replace(position=outdated.latest.position + 1)
                     await self._repeat(target, destination, stamp, path, entry, version)
-        except Refused as error:
+        except ReplicaRefused as error:
             log.error("not replicated", path=path, reason=str(error))
             await self.record(path, entry, "FAILED")
             return False
         return True
 
-    async def record(self, path: str, entry: Entry, status: str, copy: str = "") -> None:
+    async def record(self, path: str, entry: OutboxEntry, status: str, copy: str = "") -> None:
         """Set the status of the entry's version, and where its copy is. Raises what the node does, and Overloaded."""
 
         async def edit(attributes: Attributes) -> Attributes:
@@ -99,7 +98,7 @@ class Replicator:
         if entry.applied is not None:
             await amend_version(self._node, path, entry.applied.version, edit)
 
-    async def _must_follow(self, latest: Stamp, path: str, entry: Entry) -> bool:
+    async def _must_follow(self, latest: Stamp, path: str, entry: OutboxEntry) -> bool:
         """Must a change be sent again, to follow the `latest` one that the destination has reported?
 
         A change is sent only when all earlier ones have left the outbox. So if this one is still there, `latest` is not
@@ -112,11 +111,17 @@ class Replicator:
         head = await self._node.head(path)
         newer = [identity_of(each) for each in head.versions if each.id > entry.generation] if head else []
         if latest.identity in newer and entry.event.startswith(("ObjectCreated", "ObjectRemoved")):
-            raise Refused("the destination has a newer version already")
+            raise ReplicaRefused("the destination has a newer version already")
         return True
 
     async def _repeat(
-        self, target: TargetSettings, destination: Destination, stamp: Stamp, path: str, entry: Entry, version: Head
+        self,
+        target: TargetSettings,
+        destination: Destination,
+        stamp: Stamp,
+        path: str,
+        entry: OutboxEntry,
+        version: Head,
     ) -> None:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
         place, copy = _place(target, destination), attribute(version.attributes, _COPY)
@@ -124,14 +129,14 @@ class Replicator:
             await remote.add_delete_marker()
         elif not entry.event.startswith("ObjectCreated"):
             if not copy.startswith(place):
-                raise Refused("the version has no known copy in the destination")
+                raise ReplicaRefused("the version has no known copy in the destination")
             await remote.amend(copy.removeprefix(place), entry.event, version, self._lock(version))
         elif not copy:
             made = await remote.put(await self._encryption.content(path, version), self._lock(version))
             self.sent_bytes[target.name,] += version.size_bytes
             await self.record(path, entry, "COMPLETED", place + made)
 
-    async def _version(self, path: str, entry: Entry) -> Head | None:
+    async def _version(self, path: str, entry: OutboxEntry) -> Head | None:
         head = await self._node.head(path)
         return head.at(entry.applied.version) if head and entry.applied else None
 

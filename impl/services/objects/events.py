@@ -6,16 +6,16 @@ from typing import Final
 from impl.model import attribute
 from impl.protocol.events import Operation
 from impl.services.encryption.envelope import envelope_of
-from impl.services.outbox.entries import Delivery, Origin
+from impl.services.outbox import Delivery, Origin
 from impl.services.rules.bucket import Documents
 from impl.services.rules.elements import Subject
-from impl.services.rules.notification import Event
+from impl.services.rules.notification import EventName
 from impl.services.rules.replication import STATUS, ReplicationConfiguration, ReplicationRule
 
 LIFECYCLE: Final = Origin("lifecycle", account="s3.amazonaws.com")
 """The origin of what lifecycle rules do, with the principal that S3's events name for it."""
 
-_EVENTS: Final[dict[tuple[Operation, str], Event]] = {
+_EVENTS: Final[dict[tuple[Operation, str], EventName]] = {
     ("put", ""): "ObjectCreated:Put",
     ("put", "s3_post_object"): "ObjectCreated:Post",
     ("put", "s3_copy_object"): "ObjectCreated:Copy",
@@ -35,12 +35,12 @@ _EVENTS: Final[dict[tuple[Operation, str], Event]] = {
 """By what is done to the register, and by which operation; "" stands for any other."""
 
 
-def event_of(operation: Operation, origin: Origin) -> Event | None:
+def event_of(operation: Operation, origin: Origin) -> EventName | None:
     """The event of a change; None if S3 has none for it."""
     return _EVENTS.get((operation, origin.operation)) or _EVENTS.get((operation, ""))
 
 
-def deliveries(documents: Documents, event: Event, subject: Subject) -> Iterator[Delivery]:
+def deliveries(documents: Documents, event: EventName, subject: Subject) -> Iterator[Delivery]:
     """What is owed for an event of a version."""
     for subscription in documents.notification.subscriptions if documents.notification else ():
         if subscription.selects(event, subject.key):
@@ -59,7 +59,7 @@ def is_still_wanted(documents: Documents, delivery: Delivery) -> bool:
     return any(rule.destination.name == delivery.destination.name for rule in replication.rule)
 
 
-def _replicating(configuration: ReplicationConfiguration, event: Event, subject: Subject) -> ReplicationRule | None:
+def _replicating(configuration: ReplicationConfiguration, event: EventName, subject: Subject) -> ReplicationRule | None:
     """As in S3, neither the removal of a version is replicated, nor a replica. So there are no loops."""
     rule, status = configuration.rule_for(subject), attribute(subject.attributes, STATUS)
     if rule is None or status == "REPLICA":

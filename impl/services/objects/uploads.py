@@ -19,7 +19,6 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
 
-from impl import metrics
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.node.interface import ObjectNode
@@ -147,11 +146,3 @@ class UploadRegisters:
 
     def _all(self, start: str) -> AsyncIterator[tuple[str, Head]]:
         return walk(self._node, start, _PAGE)
-
-
-class UploadMeter:
-    """The parts and the completed uploads that one node has served."""
-
-    def __init__(self) -> None:
-        self.part_sizes = metrics.UPLOAD_PART_BYTES.series()
-        self.durations = metrics.UPLOAD_SECONDS.series()

@@ -20,8 +20,7 @@ from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.s3_errors import NoSuchVersion, PreconditionFailed
 from impl.services.objects import events
 from impl.services.objects.versions import spelled
-from impl.services.outbox.entries import Entry, Origin, announced, finished, withdrawn
-from impl.services.outbox.registers import Outboxes
+from impl.services.outbox import Origin, OutboxEntry, Outboxes, announced, finished, withdrawn
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import Subject
@@ -147,7 +146,7 @@ class _Writer:
             await self._announce(path, entry)
             return await self._execute(path, entry, partial(make, **terms))
 
-    def _entry(self, operation: Operation, path: str, terms: _Terms) -> Entry | None:
+    def _entry(self, operation: Operation, path: str, terms: _Terms) -> OutboxEntry | None:
         """The entry for a change; None if no target is owed it."""
         event = events.event_of(operation, self._origin)
         subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
@@ -155,9 +154,9 @@ class _Writer:
             return None
         unique, now_ms = self._outboxes.new_id(), self._node.quorum_time().latest_ms
         write_id, bucket = terms["write_id"] or unique, self._bucket
-        return Entry(unique, write_id, event, now_ms, bucket.owner, self._origin, deliveries, bucket.creation_id)
+        return OutboxEntry(unique, write_id, event, now_ms, bucket.owner, self._origin, deliveries, bucket.creation_id)
 
-    async def _announce(self, path: str, entry: Entry) -> None:
+    async def _announce(self, path: str, entry: OutboxEntry) -> None:
         if self._bucket.name in self._writers.congested:
             raise Overloaded(f"too many changes of {self._bucket.name} wait for notification or replication; slow down")
         try:
@@ -165,7 +164,7 @@ class _Writer:
         except OutcomeUnknown as error:
             raise NoQuorum(f"the change of {path!r} could not be announced; nothing was written") from error
 
-    async def _execute(self, path: str, entry: Entry, make: _Make) -> Written:
+    async def _execute(self, path: str, entry: OutboxEntry, make: _Make) -> Written:
         """Make an announced change. If its outcome is unknown, the entry stays for others to confirm or abandon."""
         try:
             written = await make()
@@ -179,14 +178,14 @@ class _Writer:
             await self._withdraw(path, entry)
         return written
 
-    async def _finish(self, path: str, entry: Entry) -> None:
+    async def _finish(self, path: str, entry: OutboxEntry) -> None:
         time = self._node.quorum_time
         try:
             await self._outboxes.update(path, lambda entries: finished(entries, entry, time().latest_ms))
         except AmberioError as error:
             raise OutcomeUnknown(f"{path!r} is changed, but not yet its outbox: {error}") from error
 
-    async def _withdraw(self, path: str, entry: Entry) -> None:
+    async def _withdraw(self, path: str, entry: OutboxEntry) -> None:
         with suppress(AmberioError):  # it is abandoned later
             await self._outboxes.update(path, lambda entries: withdrawn(entries, entry))
 

@@ -4,7 +4,7 @@ from typing import Final, Literal, get_args
 
 from impl.services.rules.elements import Element
 
-Event = Literal[
+EventName = Literal[
     "ObjectCreated:Put",
     "ObjectCreated:Post",
     "ObjectCreated:Copy",
@@ -27,7 +27,7 @@ def _patterns(event: str) -> set[str]:
     return {f"s3:{event}", f"s3:{event.partition(':')[0]}:*"}
 
 
-PATTERNS: Final = frozenset(pattern for event in get_args(Event) for pattern in _patterns(event))
+PATTERNS: Final = frozenset(pattern for event in get_args(EventName) for pattern in _patterns(event))
 """What a subscription may ask for."""
 
 
@@ -74,7 +74,7 @@ class Subscription(Element, frozen=True):
         """What a key must all satisfy."""
         return self.filter.s3_key.filter_rule if self.filter else ()
 
-    def selects(self, event: Event, key: str) -> bool:
+    def selects(self, event: EventName, key: str) -> bool:
         """Is this event of this key reported?"""
         return not _patterns(event).isdisjoint(self.event) and all(rule.holds(key) for rule in self.filter_rules)
 

@@ -34,7 +34,7 @@ class Elsewhere(Element, frozen=True):
     protocol: Scheme | None = None
 
 
-class Condition(Element, frozen=True):
+class RoutingCondition(Element, frozen=True):
     """When a rule applies: before the object is read, or, with an error code, after that has failed."""
 
     key_prefix_equals: str | None = None
@@ -55,14 +55,14 @@ class RoutingRule(Element, frozen=True):
     """A redirect; without a condition, of every request."""
 
     redirect: Redirect
-    condition: Condition | None = None
+    condition: RoutingCondition | None = None
 
 
 RoutingRules = Annotated[tuple[RoutingRule, ...], Meta(min_length=1, max_length=50, extra={"item": "RoutingRule"})]
 """The first rule that matches applies."""
 
 
-class Page(NamedTuple):
+class PageUrl(NamedTuple):
     """What a browser asked for."""
 
     scheme: str
@@ -97,14 +97,14 @@ class WebsiteConfiguration(Element, frozen=True):
         for rule in self.rules:
             if None not in (rule.redirect.replace_key_with, rule.redirect.replace_key_prefix_with):
                 return "You can only define ReplaceKeyPrefix or ReplaceKey but not both."
-            if rule.redirect == Redirect() or rule.condition == Condition():
+            if rule.redirect == Redirect() or rule.condition == RoutingCondition():
                 return "Condition and Redirect cannot be empty."
         return None
 
-    def redirect(self, page: Page, error_status: int | None) -> tuple[int, str] | None:
+    def redirect(self, page: PageUrl, error_status: int | None) -> tuple[int, str] | None:
         """The status and the URL of the first rule that matches."""
         for rule in self.rules:
-            condition, to = rule.condition or Condition(), rule.redirect
+            condition, to = rule.condition or RoutingCondition(), rule.redirect
             prefix = condition.key_prefix_equals or ""
             if page.key.startswith(prefix) and condition.http_error_code_returned_equals == error_status:
                 origin = f"{to.protocol or page.scheme}://{to.host_name or page.host}"

@@ -1,4 +1,4 @@
-"""SelectObjectContent. A node imports only `queries` and `request`; the rest runs in a worker.
+"""SQL on one object. A node imports only `query` and `job`; the rest runs in a worker.
 
 See docs/operate/select.md.
 """

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from impl.model import PART_BYTES
 from impl.services.select import formats
-from impl.services.select.query import RESULT_BYTES_MAX, Ending, Job, QueryFault
+from impl.services.select.query import RESULT_BYTES_MAX, Ending, QueryError, SelectJob
 from impl.services.select.statement import Statement
 from impl.workers.child import blocking
 
@@ -50,7 +50,7 @@ class _Object(io.RawIOBase):
         return count
 
 
-def run(job: Job, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
+def run(job: SelectJob, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
     """How the query ended, and its result."""
     processed = scanned = _Counting(source)
     if (compression := job.request.input_serialization.compression_type) != "NONE":
@@ -61,14 +61,14 @@ def run(job: Job, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
         for row in statement.rows(formats.records(job, processed)):
             result += write(row)
             if len(result) > RESULT_BYTES_MAX:
-                raise QueryFault(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
-    except QueryFault as fault:
+                raise QueryError(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
+    except QueryError as fault:
         return Ending(str(fault)[:300]), b""
     except _OF_INPUT as error:
         return Ending(f"The query does not fit the object: {error!r:.200}"), b""
     return Ending("", scanned.read_bytes, processed.read_bytes), bytes(result)
 
 
-def run_on_object(job: Job, content: "Content") -> tuple[Ending, bytes]:
+def run_on_object(job: SelectJob, content: "Content") -> tuple[Ending, bytes]:
     """`run` in a worker, on an object of the node."""
     return run(job, io.BufferedReader(_Object(content, job.size_bytes), PART_BYTES))

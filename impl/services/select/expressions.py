@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from sqlglot import exp
 
-from impl.services.select.query import QueryFault
+from impl.services.select.query import QueryError
 from impl.services.select.values import MISSING, NUMBERS, Name, is_null, member, number, text, timestamp
 
 Node = Any
@@ -89,9 +89,9 @@ _TRIMS: Final = {"LEADING": str.lstrip, "TRAILING": str.rstrip}
 _OF_TIMES: Final = ("year", "month", "day", "hour", "minute", "second")
 
 
-def unsupported(node: Node) -> QueryFault:
+def unsupported(node: Node) -> QueryError:
     """The error for a part of a statement that cannot run."""
-    return QueryFault(f"This is not supported in a query: {str(node)[:100]}")
+    return QueryError(f"This is not supported in a query: {str(node)[:100]}")
 
 
 class Compiler:

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.services.select.query import Csv, CsvInput, Job, JsonOutput, Output, QueryFault
-from impl.services.select.values import MISSING, Fields, Row, text
+from impl.services.select.query import Csv, CsvInput, JsonOutput, Output, QueryError, SelectJob
+from impl.services.select.values import MISSING, Fields, ResultRow, text
 
 RECORD_BYTES_MAX: Final = 1024 * 1024
 """As in S3."""
@@ -18,7 +18,7 @@ READ_BYTES: Final = 64 * 1024
 _NOT_SPACE: Final = re.compile(r"\S")
 
 
-def records(job: Job, source: io.RawIOBase) -> Iterator[object]:
+def records(job: SelectJob, source: io.RawIOBase) -> Iterator[object]:
     """The records of an object. Parquet and JSON of the type DOCUMENT are read into memory."""
     given, scanned = job.request.input_serialization, _scanned(job)
     if given.csv is not None:
@@ -32,7 +32,7 @@ def records(job: Job, source: io.RawIOBase) -> Iterator[object]:
     return _documents(source.readall().decode("utf-8-sig"))
 
 
-def writer(output: Output) -> Callable[[Row], bytes]:
+def writer(output: Output) -> Callable[[ResultRow], bytes]:
     """The function that formats a row."""
     if output.csv is None:
         end = ((output.json or JsonOutput()).record_delimiter or "\n").encode()
@@ -53,13 +53,13 @@ class _Encoding:
         return line.encode()
 
 
-def _scanned(job: Job) -> range:
+def _scanned(job: SelectJob) -> range:
     """The offsets at which the records that count begin."""
     given, wanted = job.request.input_serialization, job.request.scan_range
     if wanted is None:
         return range(2**63)
     if given.compression_type != "NONE" or not given.has_lines:
-        raise QueryFault("ScanRange is for uncompressed JSON LINES, and CSV without quoted record delimiters.")
+        raise QueryError("ScanRange is for uncompressed JSON LINES, and CSV without quoted record delimiters.")
     if wanted.start is None:
         return range(0 if wanted.end is None else job.size_bytes - wanted.end, job.size_bytes)
     return range(wanted.start, job.size_bytes if wanted.end is None else wanted.end + 1)
@@ -76,7 +76,7 @@ def _lines(source: io.RawIOBase, delimiter: str, stop: int) -> Iterator[tuple[in
         if start >= stop:
             return
         if len(rest) > RECORD_BYTES_MAX:
-            raise QueryFault(f"A record has more than {RECORD_BYTES_MAX} bytes; is RecordDelimiter right?")
+            raise QueryError(f"A record has more than {RECORD_BYTES_MAX} bytes; is RecordDelimiter right?")
     yield start, rest.decode()
 
 

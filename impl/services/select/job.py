@@ -2,13 +2,13 @@
 
 from typing import TYPE_CHECKING
 
-from impl.services.select.query import Ending, Job
+from impl.services.select.query import Ending, SelectJob
 
 if TYPE_CHECKING:
     from impl.services.encryption.streams import Content
 
 
-async def run_in_worker(job: Job, content: "Content") -> tuple[Ending, bytes]:
+async def run_in_worker(job: SelectJob, content: "Content") -> tuple[Ending, bytes]:
     """How a query ended, and its result."""
     from impl.services.select.execution import run_on_object  # late: the node does without the SQL parser
 

@@ -102,7 +102,7 @@ class SelectObjectContentRequest(msgspec.Struct, rename="pascal"):
     scan_range: ScanRange | None = None
 
 
-class Job(msgspec.Struct):
+class SelectJob(msgspec.Struct):
     """A query, and the size of its object."""
 
     request: SelectObjectContentRequest
@@ -117,5 +117,5 @@ class Ending(msgspec.Struct):
     processed_bytes: int = 0
 
 
-class QueryFault(Exception):
+class QueryError(Exception):
     """The query is not valid, or does not fit the object."""

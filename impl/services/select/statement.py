@@ -9,8 +9,8 @@ import sqlglot
 from sqlglot import exp
 
 from impl.services.select.expressions import Compiler, Node, unsupported
-from impl.services.select.query import QueryFault
-from impl.services.select.values import MISSING, Name, Row, is_null, member, number, row_of
+from impl.services.select.query import QueryError
+from impl.services.select.values import MISSING, Name, ResultRow, is_null, member, number, row_of
 
 _STEP: Final = re.compile(
     r"""\[\*\]|\.\*|\[(?P<index>[0-9]{1,9})\]|\.(?P<name>\w+)|(?:\."|\[')(?P<quoted>[^"']*)(?:"|'\])"""
@@ -36,11 +36,11 @@ class Statement:
         self._totals = [_Total(type(each)) for each in columns if type(each) in (exp.Count, *_AGGREGATES)]
         if self._totals:
             if len(self._totals) < len(columns) or any(each.expressions for each in columns):
-                raise QueryFault("Aggregates take one argument, and cannot be selected together with other values.")
+                raise QueryError("Aggregates take one argument, and cannot be selected together with other values.")
             columns = [exp.true() if isinstance(each.this, exp.Star) else each.this for each in columns]
         self._columns = [compiler.compile(exp.column("s3object") if each == exp.Star() else each) for each in columns]
 
-    def rows(self, records: Iterable[object]) -> Iterator[Row]:
+    def rows(self, records: Iterable[object]) -> Iterator[ResultRow]:
         """The result. It reads no more records than it needs."""
         for step in self._path:
             records = _below(records, step)
@@ -53,7 +53,7 @@ class Statement:
                 total.add(value)
         yield [total.result for total in self._totals]
 
-    def _named(self, values: list[object]) -> Row:
+    def _named(self, values: list[object]) -> ResultRow:
         named = zip(self._names, values, strict=True)
         return [field for name, value in named for field in (row_of(value) if name is None else [(name, value)])]
 
@@ -94,10 +94,10 @@ def _parsed(sql: str) -> tuple[Node, list[re.Match[str]]]:
             end = step.end()
         tree: Node = sqlglot.parse_one(sql[:start] + sql[end:])
     except Exception as error:  # sqlglot has no single type for what malformed input makes it raise
-        raise QueryFault("The SQL cannot be parsed: " + str(error).partition("\n")[0]) from None
+        raise QueryError("The SQL cannot be parsed: " + str(error).partition("\n")[0]) from None
     table = tree.args["from_"].this if isinstance(tree, exp.Select) and tree.args.get("from_") else None
     if not isinstance(table, exp.Table) or table.name.upper() != "S3OBJECT" or not tree.expressions:
-        raise QueryFault("A query has the form SELECT … FROM S3Object [alias] [WHERE …] [LIMIT n].")
+        raise QueryError("A query has the form SELECT … FROM S3Object [alias] [WHERE …] [LIMIT n].")
     for node, allowed in ((tree, _CLAUSES), (table, {"this", "alias"})):
         if others := [name for name, given in node.args.items() if given and name not in allowed]:
             raise unsupported(others[0].upper())

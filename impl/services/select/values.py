@@ -8,12 +8,12 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.services.select.query import QueryFault
+from impl.services.select.query import QueryError
 
 MISSING: Final = msgspec.UNSET
 """The value of a field that a record lacks. It counts as NULL, but is left out of JSON."""
 NUMBERS: Final = (int, float, Decimal)
-Row = Sequence[tuple[str, object]]
+ResultRow = Sequence[tuple[str, object]]
 
 
 class Fields(NamedTuple):
@@ -35,7 +35,7 @@ def is_null(value: object) -> bool:
     return value is None or value is MISSING
 
 
-def row_of(record: object) -> Row:
+def row_of(record: object) -> ResultRow:
     """All fields of a record."""
     if isinstance(record, Fields):
         unnamed = (f"_{position}" for position in count(len(record.names) + 1))
@@ -52,7 +52,7 @@ def member(value: object, step: Name | int) -> object:
         if position is None and step.text.startswith("_") and step.text[1:].isdecimal():
             position = int(step.text[1:]) - 1
         if position is None:
-            raise QueryFault(f"There is no column {step.text!r}; use FileHeaderInfo USE, or positions such as _1.")
+            raise QueryError(f"There is no column {step.text!r}; use FileHeaderInfo USE, or positions such as _1.")
         return member(value.values, position)
     if not isinstance(value, dict) or (position := _position(names := list(value), step)) is None:
         return MISSING

@@ -1,4 +1,6 @@
-"""Replays the log of a Delta table (Delta Transaction Log Protocol, "Action Reconciliation").
+"""A shared table in the terms of the Delta Transaction Log Protocol, and the replay of a Delta log. All of it blocks.
+
+See "Action Reconciliation" in that protocol.
 
 `deltalake` cannot do this here: it reads only through a store of its own, and does not show the actions of a commit.
 """
@@ -6,20 +8,50 @@
 import re
 from collections.abc import Iterator
 from itertools import accumulate
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import unquote
 
 from impl.services.catalog.errors import CatalogError, NoSuchTable
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.scans import FILES_MAX
 from impl.services.catalog.formats.tables import Json, decode
-from impl.services.sharing.history import Description, FileAction
 from impl.workers.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")
 _CHECKPOINT: Final = re.compile(r"(\d{20})\.checkpoint(?:\.\d{10}\.(\d{10}))?\.parquet")
 _FEATURES: Final = frozenset({"columnMapping", "timestampNtz", "deletionVectors", "vacuumProtocolCheck", "variantType"})
 _SHOWN: Final = ("partitionValues", "size", "modificationTime", "deletionTimestamp", "dataChange", "stats")
+
+
+class FileAction(NamedTuple):
+    """An action on a data file. In its `fields`, the `path` is an s3:// URL, and not percent-encoded."""
+
+    kind: Literal["add", "remove", "cdc"]
+    fields: Json
+
+
+class Description(NamedTuple):
+    """The actions `protocol` and `metaData` of a version."""
+
+    protocol: Json
+    metadata: Json
+
+
+class History(Protocol):
+    """The versions of a table. Methods raise CatalogError if recipients could not read one correctly."""
+
+    @property
+    def times_ms(self) -> dict[int, int]:
+        """When each version was committed, in order, as far as they are kept. Never empty."""
+
+    def describe(self, version: int) -> Description:
+        """The schema of a version, and what its readers need."""
+
+    def files(self, version: int) -> list[FileAction]:
+        """The data files of a version."""
+
+    def changes(self, version: int) -> list[FileAction]:
+        """The actions with which a version has changed rows."""
 
 
 class DeltaLog:

@@ -27,7 +27,7 @@ from pyiceberg.types import (
 from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.formats.scans import Table, field_ids
 from impl.services.catalog.formats.tables import Json, ancestry
-from impl.services.sharing.history import Description, FileAction
+from impl.services.sharing.delta_log import Description, FileAction
 
 _SPARK: Final = {
     **{same: same for same in ("boolean", "long", "float", "double", "date", "string", "binary")},

@@ -9,7 +9,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from impl.access.iam.sessions import Session
+from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
 from impl.errors import NeverWritten
 from impl.model import SYSTEM_START, Attributes
@@ -17,7 +17,7 @@ from impl.services.catalog.entries import Name, encoded
 from impl.services.catalog.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.services.catalog.files import Files
 from impl.services.catalog.resources import Resource
-from impl.services.catalog.store import Store, Transaction
+from impl.services.catalog.store import Transaction, TransactionalStore
 from impl.services.catalog.warehouse import Catalog, Warehouse
 
 START: Final = SYSTEM_START + "sharing/"
@@ -39,7 +39,7 @@ class SharedTable(msgspec.Struct, frozen=True):
     location: str
     iceberg: Name
     has_history: bool
-    key: Session
+    key: IamSession
 
 
 class _Named(msgspec.Struct, frozen=True):
@@ -82,7 +82,7 @@ class Records(Generic[R]):
 
     def __init__(self, kind: type[R], catalog: Catalog) -> None:
         self._what = kind.__name__.lower()
-        self._store = Store(kind, catalog.node, catalog.clock, catalog.random)
+        self._store = TransactionalStore(kind, catalog.node, catalog.clock, catalog.random)
 
     async def find(self, name: str) -> R | None:
         """The one of this name, if any."""
@@ -151,7 +151,7 @@ class Registry:
         share = await self.shares.find(name)
         return share if share is not None and recipient.shares.get(share.name) == share.id else None
 
-    async def warehouse(self, bucket: str, key: Session, properties: RequestProperties) -> Warehouse:
+    async def warehouse(self, bucket: str, key: IamSession, properties: RequestProperties) -> Warehouse:
         """A bucket as a key's holder may use it from where the request comes."""
         return await self.catalog.open(bucket, await self.catalog.holder_of(key), properties)
 

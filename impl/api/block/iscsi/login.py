@@ -18,7 +18,7 @@ from impl.api.block.iscsi.wire import (
     parse_keys,
     render_keys,
 )
-from impl.api.block.serving import ANONYMOUS, Violation
+from impl.api.block.serving import ANONYMOUS, ProtocolViolation
 from impl.config.apis import VolumeSettings
 from impl.environment import Random
 
@@ -55,7 +55,7 @@ class Status(IntEnum):
     UNAVAILABLE = 0x0301
 
 
-class Refused(Violation):
+class LoginRefused(ProtocolViolation):
     """A login ends with this status, and these keys."""
 
     def __init__(self, status: Status, reason: str, **keys: str) -> None:
@@ -85,13 +85,13 @@ class Login:
         while True:
             request = await self._link.receive()
             if request.opcode != Opcode.LOGIN:
-                raise Violation("an iSCSI request before the login")
+                raise ProtocolViolation("an iSCSI request before the login")
             self._link.expected = request.word(24)
             try:
                 flags, keys = self._step(request)
                 if is_done := flags & 3 == FULL_FEATURE:
                     await admit()
-            except Refused as refusal:
+            except LoginRefused as refusal:
                 self._answer(request, 0, refusal.keys, refusal.status)
                 raise
             self._answer(request, flags, keys)
@@ -110,7 +110,7 @@ class Login:
         stage = request.flags >> 2 & 3
         self._text += request.segment
         if len(self._text) > TEXT_BYTES_MAX:
-            raise Refused(Status.INITIATOR_ERROR, f"more than {TEXT_BYTES_MAX} bytes of keys")
+            raise LoginRefused(Status.INITIATOR_ERROR, f"more than {TEXT_BYTES_MAX} bytes of keys")
         if request.flags & CONTINUE:
             return stage << 2, {}
         offered, self._text = parse_keys(self._text), b""
@@ -119,20 +119,20 @@ class Login:
             if stage == SECURITY:
                 keys |= self._authenticate(offered)
             elif self._needs_chap:
-                raise Refused(Status.AUTHENTICATION_FAILED, f"{self.port} must authenticate by CHAP")
+                raise LoginRefused(Status.AUTHENTICATION_FAILED, f"{self.port} must authenticate by CHAP")
             negotiable = (key for key in offered if key not in DECLARED and not key.startswith(("CHAP_", "AuthMethod")))
             keys |= {key: self._negotiate(key, offered[key]) for key in negotiable}
         except (KeyError, ValueError) as error:
-            raise Refused(Status.INITIATOR_ERROR, f"a key is missing or malformed: {str(error)[:80]}") from None
+            raise LoginRefused(Status.INITIATOR_ERROR, f"a key is missing or malformed: {str(error)[:80]}") from None
         may_go_on = request.flags & FINAL and not self._needs_chap
         return request.flags & (FINAL | 0xF) if may_go_on else stage << 2, keys
 
     def _introduce(self, request: Pdu, offered: Mapping[str, str]) -> dict[str, object]:
         self.declared = {key: offered.get(key, "") for key in DECLARED}
         if not 0 < len(self.declared["InitiatorName"]) <= NAME_BYTES_MAX:
-            raise Refused(Status.MISSING_PARAMETER, "InitiatorName is missing or too long")
+            raise LoginRefused(Status.MISSING_PARAMETER, "InitiatorName is missing or too long")
         if any(request.lun[6:]):
-            raise Refused(Status.NO_SUCH_SESSION, "a session has only one connection")
+            raise LoginRefused(Status.NO_SUCH_SESSION, "a session has only one connection")
         self.port = f"{self.declared['InitiatorName']},i,0x{request.lun[:6].hex()}"
         return {"TargetPortalGroupTag": PORTAL_GROUP} if self.declared["TargetName"] else {}
 
@@ -168,20 +168,22 @@ class Login:
             return self._verify(offered)
         elif not self._needs_chap:
             return {}
-        raise Refused(Status.AUTHENTICATION_FAILED, f"{self.port} offers no authentication that this node accepts")
+        raise LoginRefused(Status.AUTHENTICATION_FAILED, f"{self.port} offers no authentication that this node accepts")
 
     def _verify(self, offered: Mapping[str, str]) -> Mapping[str, object]:
         """Check the initiator's response, and only then answer its own challenge."""
         account = next((each for each in self._settings.chap if each.user == offered["CHAP_N"]), None)
         expected = self._response(self._challenge[0], account.secret if account else "", self._challenge)
         if not hmac.compare_digest(expected, _binary(offered["CHAP_R"])) or account is None:
-            raise Refused(Status.AUTHENTICATION_FAILED, f"{self.port} has a wrong CHAP user or secret")
+            raise LoginRefused(Status.AUTHENTICATION_FAILED, f"{self.port} has a wrong CHAP user or secret")
         self.client, self._needs_chap = f"chap:{account.user}", False
         if "CHAP_C" not in offered:
             return {}
         challenge = _binary(offered["CHAP_C"])
         if not account.target_secret or challenge == self._challenge:
-            raise Refused(Status.AUTHENTICATION_FAILED, f"{account.user} has no target_secret, or reflects a challenge")
+            raise LoginRefused(
+                Status.AUTHENTICATION_FAILED, f"{account.user} has no target_secret, or reflects a challenge"
+            )
         response = self._response(int(offered["CHAP_I"], 0), account.target_secret, challenge)
         return {"CHAP_N": "amberio", "CHAP_R": f"0x{response.hex()}"}
 

@@ -11,9 +11,8 @@ from typing import Final
 
 from impl.api.block.iscsi.wire import CONTINUE, FINAL, NO_TAG, WINDOW, Header, Link, Opcode, Pdu, parse_keys
 from impl.api.block.scsi.commands import execute
-from impl.api.block.scsi.task import GOOD, TRANSFER_BLOCKS_MAX, Failed, Nexus, Sense, Task
-from impl.api.block.serving import Violation
-from impl.api.block.transfers import Misnumbered, Transfers
+from impl.api.block.scsi.task import GOOD, TRANSFER_BLOCKS_MAX, Nexus, ScsiError, Sense, Task
+from impl.api.block.serving import Misnumbered, ProtocolViolation, Transfers
 from impl.services.volumes.log.journal import SECTOR_BYTES
 
 READS, WRITES = 0x40, 0x20
@@ -33,7 +32,7 @@ class Function(IntEnum):
     TARGET_COLD_RESET = 7
 
 
-class Session:
+class IscsiSession:
     """A session; one for discovery has no `nexus`. `targets` answers a value of SendTargets."""
 
     def __init__(self, link: Link, nexus: Nexus | None, targets: Callable[[str], Awaitable[bytes]]) -> None:
@@ -60,7 +59,7 @@ class Session:
         match request.opcode:
             case Opcode.COMMAND if self._nexus is not None:
                 if len(self._requests) > WINDOW:
-                    raise Violation("more iSCSI commands than MaxCmdSN allows")
+                    raise ProtocolViolation("more iSCSI commands than MaxCmdSN allows")
                 self._link.connection.start(request.tag, self._command(self._nexus, request))
             case Opcode.DATA_OUT:
                 self._transfers.arrived(request.word(20), request.word(40), request.segment, number=request.word(36))
@@ -88,7 +87,7 @@ class Session:
             if request.flags & WRITES:
                 task.received = await self._collect(request, min(expected, TRANSFER_BYTES_MAX))
             response = await execute(task)
-        except Failed as failure:
+        except ScsiError as failure:
             status, sense = failure.status, failure.sense
         del self._requests[request.tag]  # now, so that the response opens the window
         sent = self._send_data(request, response[:expected] if request.flags & READS else b"")
@@ -108,7 +107,7 @@ class Session:
                 try:
                     pieces.append(await burst)
                 except Misnumbered:  # RFC 7143, 7.9
-                    raise Failed(Sense.PROTOCOL_CRC_ERROR) from None
+                    raise ScsiError(Sense.PROTOCOL_CRC_ERROR) from None
         return b"".join(pieces)
 
     def _send_data(self, request: Pdu, content: bytes) -> int:

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager
 from typing import Final
 
-from impl.api.block.iscsi.login import PORTAL_GROUP, Login, Refused, Status
-from impl.api.block.iscsi.session import Session
+from impl.api.block.iscsi.login import PORTAL_GROUP, Login, LoginRefused, Status
+from impl.api.block.iscsi.session import IscsiSession
 from impl.api.block.iscsi.wire import Link, render_keys
 from impl.api.block.scsi.task import Nexus, Unit
 from impl.api.block.serving import HANDSHAKE_S, Connection
@@ -51,21 +51,21 @@ class IscsiServer:
         async with AsyncExitStack() as opened:
             async with asyncio.timeout(HANDSHAKE_S):
                 await login.run(admit)
-            await Session(link, nexus, targets).run()
+            await IscsiSession(link, nexus, targets).run()
 
     async def _open(self, login: Login, opened: AsyncExitStack) -> VolumeDevice:
         target = login.declared["TargetName"]
         if not target.startswith(PREFIX):
-            raise Refused(Status.NOT_FOUND, f"the target is {target[:80]!r}; use {PREFIX}VOLUME")
+            raise LoginRefused(Status.NOT_FOUND, f"the target is {target[:80]!r}; use {PREFIX}VOLUME")
         try:
             export = await self._gateway.find(target.removeprefix(PREFIX).replace(":", "@"), login.client)
             holder = export.volume.holder
             portal = holder and self._portals.get(holder.node)
             if portal and not export.is_read_only and self._gateway.is_elsewhere(export.volume):
-                raise Refused(Status.MOVED, f"{target} is at {portal}", TargetAddress=f"{portal},{PORTAL_GROUP}")
+                raise LoginRefused(Status.MOVED, f"{target} is at {portal}", TargetAddress=f"{portal},{PORTAL_GROUP}")
             return await opened.enter_async_context(self._gateway.open(export))
         except AmberioError as error:
-            raise Refused(_STATUSES.get(type(error), Status.UNAVAILABLE), str(error)) from None
+            raise LoginRefused(_STATUSES.get(type(error), Status.UNAVAILABLE), str(error)) from None
 
     @contextmanager
     def _joined(self, port: str, disk: VolumeDevice, connection: Connection) -> Iterator[Nexus]:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from impl.api.block.serving import Connection, Violation, digest
+from impl.api.block.serving import Connection, ProtocolViolation, digest
 
 HEADER_BYTES: Final = 48
 SEGMENT_BYTES_MAX: Final = 256 * 1024
@@ -96,13 +96,13 @@ class Link:
         header = await receive(HEADER_BYTES)
         additional = await receive(4 * header[4])
         if self.has_header_digest and await receive(4) != digest(header, additional):
-            raise Violation("an iSCSI header digest is wrong")
+            raise ProtocolViolation("an iSCSI header digest is wrong")
         length = int.from_bytes(header[5:8])
         if length > SEGMENT_BYTES_MAX:
-            raise Violation(f"an iSCSI segment of {length} bytes; at most {SEGMENT_BYTES_MAX} are allowed")
+            raise ProtocolViolation(f"an iSCSI segment of {length} bytes; at most {SEGMENT_BYTES_MAX} are allowed")
         padded = await receive(length + -length % 4)
         if padded and self.has_data_digest and await receive(4) != digest(padded):
-            raise Violation("an iSCSI data digest is wrong")
+            raise ProtocolViolation("an iSCSI data digest is wrong")
         return Pdu(header, padded[:length])
 
     def is_in_order(self, pdu: Pdu) -> bool:

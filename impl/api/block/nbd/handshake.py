@@ -9,7 +9,7 @@ from enum import IntEnum
 from typing import Final
 
 from impl.api.block.nbd.transmission import PAYLOAD_BYTES_MAX, Replies, Transmission, flags_of
-from impl.api.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, Violation
+from impl.api.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, ProtocolViolation
 from impl.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
 from impl.services.volumes.disk import Export, VolumeDevice
@@ -102,12 +102,12 @@ class _Handshake:
         connection.send(b"NBDMAGIC", OPTION_MAGIC, struct.pack("!H", FIXED_NEWSTYLE | NO_ZEROES))
         flags = int.from_bytes(await connection.receive(4))
         if flags & ~(FIXED_NEWSTYLE | NO_ZEROES):
-            raise Violation(f"unknown NBD client flags: {flags:#x}")
+            raise ProtocolViolation(f"unknown NBD client flags: {flags:#x}")
         while self._result is None and self._option != Option.ABORT:
             await connection.writer.drain()
             magic, self._option, length = struct.unpack("!8sII", await connection.receive(16))
             if magic != OPTION_MAGIC or length > OPTION_BYTES_MAX:
-                raise Violation("a malformed NBD option")
+                raise ProtocolViolation("a malformed NBD option")
             payload = await connection.receive(length)
             if self._option == Option.EXPORT_NAME:
                 await self._export_name(payload, padding=b"" if flags & NO_ZEROES else bytes(124))
@@ -157,7 +157,7 @@ class _Handshake:
             self._reply(Reply.POLICY if self._server.tls is None else Reply.INVALID, b"TLS is off, or begun already")
             return
         if vars(self._connection.reader)["_buffer"]:  # asyncio would pass it on as if it had come through TLS
-            raise Violation("plain text follows STARTTLS")
+            raise ProtocolViolation("plain text follows STARTTLS")
         writer = self._connection.writer
         writer.transport.pause_reading()  # type: ignore[attr-defined]  # it is a socket's, and so can read
         self._reply(Reply.ACK)
@@ -199,7 +199,7 @@ class _Handshake:
     async def _export_name(self, payload: bytes, padding: bytes) -> None:
         """The oldest way to choose an export. It has no reply for errors."""
         if self._needs_tls or self._replies is Replies.EXTENDED:
-            raise Violation("NBD_OPT_EXPORT_NAME without TLS, or with extended headers")
+            raise ProtocolViolation("NBD_OPT_EXPORT_NAME without TLS, or with extended headers")
         name = payload.decode(errors="replace")
         export = await self._gateway.find(name, self._client)
         await self._open(name, export)

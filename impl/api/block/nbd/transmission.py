@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
-from impl.api.block.serving import Connection, Violation
+from impl.api.block.serving import Connection, ProtocolViolation
 from impl.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
 from impl.services.volumes.disk import STATUS_BYTES_MAX, Export, VolumeDevice
@@ -104,7 +104,9 @@ class Transmission:
                 self._replies is Replies.EXTENDED and request.flags & PAYLOAD_LEN
             )
             if has_payload and request.length > PAYLOAD_BYTES_MAX:
-                raise Violation(f"an NBD payload of {request.length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed")
+                raise ProtocolViolation(
+                    f"an NBD payload of {request.length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"
+                )
             number += 1  # cookies need not be unique
             connection.start(number, self._serve(request, bool(has_payload), received := asyncio.Event()))
             await received.wait()
@@ -119,7 +121,7 @@ class Transmission:
         magic, shape = (EXTENDED_REQUEST_MAGIC, "!IHHQQQ") if is_extended else (REQUEST_MAGIC, "!IHHQQI")
         request = _Request(*struct.unpack(shape, await connection.receive(struct.calcsize(shape))))
         if request.magic != magic:
-            raise Violation(f"an NBD request begins with {request.magic:#x}")
+            raise ProtocolViolation(f"an NBD request begins with {request.magic:#x}")
         return request
 
     async def _serve(self, request: _Request, has_payload: bool, received: asyncio.Event) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from impl.api.block.nvme import pages
 from impl.api.block.nvme.namespace import Namespace
-from impl.api.block.nvme.wire import QUEUE_ENTRIES, Command, Failed, Queue, Status
+from impl.api.block.nvme.wire import QUEUE_ENTRIES, Command, NvmeError, Queue, Status
 
 IO_QUEUES_MAX: Final = 4
 POLL_S: Final = 0.25
@@ -89,21 +89,21 @@ class Controller:
                 return 0
             case Admin.ABORT:
                 return NOT_ABORTED
-        raise Failed(Status.INVALID_OPCODE)
+        raise NvmeError(Status.INVALID_OPCODE)
 
     def _property(self, command: Command) -> int:
         kind, offset, value = command.entry[4], command.dword(11), command.dword(12)
         if kind == PROPERTY_GET and offset in self._properties:
             return self._properties[offset]
         if (kind, offset) != (PROPERTY_SET, CC):
-            raise Failed(Status.INVALID_FIELD)
+            raise NvmeError(Status.INVALID_FIELD)
         self._properties |= {CC: value, CSTS: value & ENABLED | (SHUTDOWN_COMPLETE if value & SHUTDOWN_WANTED else 0)}
         return 0
 
     def _feature(self, command: Command) -> int:
         feature = command.entry[40]
         if feature not in self.features:
-            raise Failed(Status.INVALID_FIELD)
+            raise NvmeError(Status.INVALID_FIELD)
         if command.opcode == Admin.SET_FEATURES and feature != QUEUE_COUNTS:
             self.features[feature] = command.dword(11)
         return self.features[feature]
@@ -116,12 +116,12 @@ class Controller:
             case Structure.NAMESPACES if export:
                 return struct.pack("<I", pages.NAMESPACE) if command.namespace < pages.NAMESPACE else b""
             case Structure.NAMESPACE | Structure.NAMESPACE_NAMES if command.namespace != pages.NAMESPACE:
-                raise Failed(Status.INVALID_NAMESPACE)
+                raise NvmeError(Status.INVALID_NAMESPACE)
             case Structure.NAMESPACE if export:
                 return pages.namespace(export)
             case Structure.NAMESPACE_NAMES if export:
                 return pages.namespace_names(export)
-        raise Failed(Status.INVALID_FIELD)
+        raise NvmeError(Status.INVALID_FIELD)
 
     async def _log(self, command: Command) -> bytes:
         match command.entry[40]:
@@ -136,7 +136,7 @@ class Controller:
                 return pages.health_log()
             case Log.ERRORS | Log.FIRMWARE:
                 return b""
-        raise Failed(Status.INVALID_LOG_PAGE)
+        raise NvmeError(Status.INVALID_LOG_PAGE)
 
     async def _next_event(self, namespace: Namespace) -> int:
         """Wait until the volume differs from what the host was last told."""

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from impl.api.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
-from impl.api.block.nvme.wire import Command, Failed, Status
+from impl.api.block.nvme.wire import Command, NvmeError, Status
 from impl.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
 from impl.services.volumes.disk import Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway
@@ -49,7 +49,7 @@ class Namespace:
     async def execute(self, command: Command) -> int | bytes:
         """Run a command of an I/O queue. Raises Failed."""
         if command.namespace != NAMESPACE and (command.opcode, command.namespace) != (FLUSH, ALL_NAMESPACES):
-            raise Failed(Status.INVALID_NAMESPACE)
+            raise NvmeError(Status.INVALID_NAMESPACE)
         disk = self._disk
         try:
             disk = disk or await self._open()
@@ -57,7 +57,7 @@ class Namespace:
         except AmberioError as error:
             if isinstance(error, VolumeLost) and disk is self._disk:
                 await self.close()
-            raise Failed(_STATUSES.get(type(error), Status.ANA_INACCESSIBLE)) from None
+            raise NvmeError(_STATUSES.get(type(error), Status.ANA_INACCESSIBLE)) from None
 
     async def close(self) -> None:
         """Stop using the volume."""
@@ -82,10 +82,10 @@ async def _execute(disk: VolumeDevice, command: Command) -> bytes | None:
     opcode, start = command.opcode, command.number(40, 8) * SECTOR_BYTES
     end = start + (command.number(48, 2) + 1) * SECTOR_BYTES
     if opcode in (WRITE, WRITE_ZEROES, DATASET_MANAGEMENT) and disk.is_read_only:
-        raise Failed(Status.WRITE_PROTECTED)
+        raise NvmeError(Status.WRITE_PROTECTED)
     size_bytes = command.size_bytes if opcode == READ else len(command.received)
     if opcode in (READ, WRITE, COMPARE) and size_bytes != end - start:
-        raise Failed(Status.INVALID_DATA_LENGTH)
+        raise NvmeError(Status.INVALID_DATA_LENGTH)
     if opcode == READ:
         return await disk.read(start, end)
     if opcode == WRITE:
@@ -97,16 +97,16 @@ async def _execute(disk: VolumeDevice, command: Command) -> bytes | None:
     elif opcode == FLUSH:
         await disk.flush()
     elif opcode != COMPARE:
-        raise Failed(Status.INVALID_OPCODE)
+        raise NvmeError(Status.INVALID_OPCODE)
     elif await disk.read(start, end) != command.received:
-        raise Failed(Status.COMPARE_FAILURE)
+        raise NvmeError(Status.COMPARE_FAILURE)
     return None
 
 
 async def _deallocate(disk: VolumeDevice, command: Command) -> None:
     size_bytes = 16 * (command.number(40, 1) + 1)
     if len(command.received) < size_bytes:
-        raise Failed(Status.INVALID_DATA_LENGTH)
+        raise NvmeError(Status.INVALID_DATA_LENGTH)
     if command.dword(11) & DEALLOCATE:
         for count, block in struct.iter_unpack("<4xIQ", command.received[:size_bytes]):
             await disk.discard(block * SECTOR_BYTES, (block + count) * SECTOR_BYTES)

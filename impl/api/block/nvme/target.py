@@ -10,8 +10,8 @@ from typing import Final
 from impl.api.block.nvme import pages
 from impl.api.block.nvme.controller import CONNECT, IO_QUEUES_MAX, KEEP_ALIVE_MS, Admin, Controller
 from impl.api.block.nvme.namespace import Namespace
-from impl.api.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command, Failed, Queue, Status
-from impl.api.block.serving import HANDSHAKE_S, Connection, Violation
+from impl.api.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command, NvmeError, Queue, Status
+from impl.api.block.serving import HANDSHAKE_S, Connection, ProtocolViolation
 from impl.config.schema import Address
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.services.volumes.gateway import Gateway
@@ -46,9 +46,9 @@ class NvmeServer:
             command = await queue.next_command()
             try:
                 controller = await self._connect(queue, command)
-            except Failed as failure:
+            except NvmeError as failure:
                 queue.complete(command, status=failure.status)
-                raise Violation(f"NVMe Connect: {failure.status.name}") from None
+                raise ProtocolViolation(f"NVMe Connect: {failure.status.name}") from None
         controller.queues[queue.id] = queue
         try:
             if controller.namespace is not None:
@@ -66,7 +66,7 @@ class NvmeServer:
 
     async def _connect(self, queue: Queue, command: Command) -> Controller:
         if (command.opcode, command.entry[4]) != (Admin.FABRICS, CONNECT):
-            raise Violation("an NVMe command before Connect")
+            raise ProtocolViolation("an NVMe command before Connect")
         queue.id, queue.entries = command.number(42, 2), command.number(44, 2) + 1
         number, *padded = struct.unpack("<16xH238x256s256s256x", command.received)
         subsystem, host = (name.partition(b"\0")[0].decode(errors="replace") for name in padded)
@@ -76,9 +76,9 @@ class NvmeServer:
             return created
         controller = self._controllers.get(number)
         if controller is None or controller.names != (subsystem, host) or controller.namespace is None:
-            raise Failed(Status.CONNECT_INVALID_PARAMETERS)
+            raise NvmeError(Status.CONNECT_INVALID_PARAMETERS)
         if queue.id in controller.queues or queue.id > IO_QUEUES_MAX:
-            raise Failed(Status.CONNECT_INVALID_PARAMETERS)
+            raise NvmeError(Status.CONNECT_INVALID_PARAMETERS)
         return controller
 
     async def _create(self, subsystem: str, host: str) -> Controller:
@@ -88,7 +88,7 @@ class NvmeServer:
             try:
                 namespace = Namespace(self._gateway, name, await self._gateway.find(name, client))
             except AmberioError as error:
-                raise Failed(_STATUSES.get(type(error), Status.CONTROLLER_BUSY)) from None
+                raise NvmeError(_STATUSES.get(type(error), Status.CONTROLLER_BUSY)) from None
         number = next(each for each in self._numbers if each not in self._controllers)
         self._controllers[number] = Controller(number, (subsystem, host), namespace, partial(self._discover, client))
         return self._controllers[number]
@@ -106,7 +106,7 @@ async def _run(controller: Controller, queue: Queue) -> None:
         try:
             async with queue.connection.reserved(min(command.size_bytes, TRANSFER_BYTES_MAX)):
                 queue.complete(command, await execute(await queue.with_data(command)))
-        except Failed as failure:
+        except NvmeError as failure:
             queue.complete(command, status=failure.status)
 
     while True:
@@ -114,7 +114,7 @@ async def _run(controller: Controller, queue: Queue) -> None:
         async with asyncio.timeout(silence_s + KEEP_ALIVE_GRACE_S if silence_s else None):
             command = await queue.next_command()
         if len(queue.connection.requests) > 2 * QUEUE_ENTRIES:
-            raise Violation("more NVMe commands than the queue has entries")
+            raise ProtocolViolation("more NVMe commands than the queue has entries")
         if controller.namespace is not None:
             queue.connection.start(command.id, answer(command))
         elif command.lacks_data:

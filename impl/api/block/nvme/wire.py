@@ -4,8 +4,7 @@ import struct
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from impl.api.block.serving import Connection, Violation, digest
-from impl.api.block.transfers import Transfers
+from impl.api.block.serving import Connection, ProtocolViolation, Transfers, digest
 
 IC_REQUEST, IC_RESPONSE, COMMAND, RESPONSE, H2C_DATA, C2H_DATA, R2T = 0, 1, 4, 5, 6, 7, 9
 HEADER_BYTES: Final = {IC_REQUEST: 128, COMMAND: 72, H2C_DATA: 24}
@@ -38,7 +37,7 @@ class Status(IntEnum):
     ANA_INACCESSIBLE = 0x302
 
 
-class Failed(Exception):
+class NvmeError(Exception):
     """A command ends with this status."""
 
     def __init__(self, status: Status) -> None:
@@ -97,7 +96,7 @@ class Queue:
         _, fields, _ = await self._receive(IC_REQUEST)
         version, alignment, digests = struct.unpack_from("<HBB", fields)
         if version or alignment > 31:
-            raise Violation(f"NVMe/TCP version {version} with alignment {alignment}")
+            raise ProtocolViolation(f"NVMe/TCP version {version} with alignment {alignment}")
         digests &= HEADER_DIGEST | DATA_DIGEST
         self._send(IC_RESPONSE, struct.pack("<3xBI112x", digests, SEGMENT_BYTES_MAX))
         self._digests, self._alignment = digests, 4 * (alignment + 1)
@@ -115,7 +114,7 @@ class Queue:
     async def with_data(self, command: Command) -> Command:
         """The command with all of the host's data. Raises Failed if it announces too much."""
         if command.size_bytes > TRANSFER_BYTES_MAX:
-            raise Failed(Status.INVALID_FIELD)
+            raise NvmeError(Status.INVALID_FIELD)
         if not command.lacks_data:
             return command
         with self._transfers.expect(0, command.size_bytes) as (tag, received):
@@ -138,21 +137,21 @@ class Queue:
         common = await receive(_COMMON.size)
         kind, _, header_bytes, offset, size_bytes = _COMMON.unpack(common)
         if kind not in kinds or header_bytes != HEADER_BYTES[kind]:
-            raise Violation(f"an unexpected NVMe/TCP PDU of type {kind}, with a header of {header_bytes} bytes")
+            raise ProtocolViolation(f"an unexpected NVMe/TCP PDU of type {kind}, with a header of {header_bytes} bytes")
         fields = await receive(header_bytes - _COMMON.size)
         if self._digests & HEADER_DIGEST:
             header_bytes += 4
             if await receive(4) != digest(common, fields):
-                raise Violation("an NVMe/TCP header digest is wrong")
+                raise ProtocolViolation("an NVMe/TCP header digest is wrong")
         if size_bytes == header_bytes:
             return kind, fields, b""
         length = size_bytes - offset - (4 if self._digests & DATA_DIGEST else 0)
         if offset < header_bytes or not 0 < length <= SEGMENT_BYTES_MAX:
-            raise Violation(f"an NVMe/TCP PDU with {length} bytes of data at {offset}")
+            raise ProtocolViolation(f"an NVMe/TCP PDU with {length} bytes of data at {offset}")
         await receive(offset - header_bytes)
         segment = await receive(length)
         if self._digests & DATA_DIGEST and await receive(4) != digest(segment):
-            raise Violation("an NVMe/TCP data digest is wrong")
+            raise ProtocolViolation("an NVMe/TCP data digest is wrong")
         return kind, fields, segment
 
     def _send(self, kind: int, fields: bytes, content: bytes = b"") -> None:

@@ -8,7 +8,7 @@ from impl.api.block.scsi.task import (
     UNMAP_BLOCKS_MAX,
     UNMAP_DESCRIPTORS_MAX,
     WRITE_SAME_BLOCKS_MAX,
-    Failed,
+    ScsiError,
     Sense,
     Task,
     require,
@@ -119,4 +119,4 @@ def _exactly(task: Task, size_bytes: int) -> bytes:
 def _compare(stored: bytes, expected: bytes) -> None:
     if stored != expected:
         differing_bits = (int.from_bytes(stored) ^ int.from_bytes(expected)).bit_length()
-        raise Failed(Sense.MISCOMPARE, len(stored) - (differing_bits + 7) // 8)
+        raise ScsiError(Sense.MISCOMPARE, len(stored) - (differing_bits + 7) // 8)

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from impl.api.block.scsi import blocks, identity, reservations
 from impl.api.block.scsi.reservations import Access, Action
-from impl.api.block.scsi.task import Failed, Sense, Task, cdb_bytes, require
+from impl.api.block.scsi.task import ScsiError, Sense, Task, cdb_bytes, require
 from impl.errors import ChecksumMismatch
 
 ACTION_BITS: Final = 0x1F
@@ -16,7 +16,7 @@ BY_OPCODE, BY_ACTION = 1, 2
 NOT_SUPPORTED, SUPPORTED = 1, 3
 
 
-class Row(NamedTuple):
+class ScsiCommand(NamedTuple):
     """A command. `flags` are the bits of its second byte that may be set."""
 
     run: Callable[[Task], Awaitable[bytes | None]]
@@ -35,16 +35,16 @@ async def execute(task: Task) -> bytes:
             nexus.attention, nexus.size_bytes = Sense.CAPACITY_CHANGED, task.disk.size_bytes
         attention, nexus.attention = nexus.attention, None
         if attention is not None:
-            raise Failed(attention)
+            raise ScsiError(attention)
     if row is None:
-        raise Failed(Sense.INVALID_FIELD if opcode in WITH_ACTIONS else Sense.INVALID_OPCODE)
+        raise ScsiError(Sense.INVALID_FIELD if opcode in WITH_ACTIONS else Sense.INVALID_OPCODE)
     require(not task.cdb[1] & ~row.flags)
     reservations.check(nexus, row.access)
     require(row.access is not Access.WRITES or not task.disk.is_read_only, Sense.WRITE_PROTECTED)
     try:
         return await row.run(task) or b""
     except ChecksumMismatch:
-        raise Failed(Sense.UNRECOVERED_READ_ERROR) from None
+        raise ScsiError(Sense.UNRECOVERED_READ_ERROR) from None
 
 
 async def _report_opcodes(task: Task) -> bytes:
@@ -66,49 +66,49 @@ def _one_opcode(task: Task, timeouts: bytes) -> bytes:
     opcode = task.cdb[3]
     action = task.number(4, 6) if opcode in WITH_ACTIONS else None
     if task.cdb[2] & 7 == (BY_ACTION if action is None else BY_OPCODE):
-        raise Failed(Sense.INVALID_FIELD, cdb_byte=2)
+        raise ScsiError(Sense.INVALID_FIELD, cdb_byte=2)
     if (row := COMMANDS.get((opcode, action))) is None:
         return struct.pack(">xB2x", NOT_SUPPORTED)
     usage = bytes((opcode, row.flags if action is None else action)).ljust(cdb_bytes(opcode) - 1, b"\xff") + b"\0"
     return struct.pack(">xBH", SUPPORTED | (RCTD if timeouts else 0), len(usage)) + usage + timeouts
 
 
-def _in_all_lengths(row: Row, *opcodes: int) -> dict[tuple[int, int | None], Row]:
+def _in_all_lengths(row: ScsiCommand, *opcodes: int) -> dict[tuple[int, int | None], ScsiCommand]:
     return {(opcode, None): row for opcode in opcodes}
 
 
-COMMANDS: Final[dict[tuple[int, int | None], Row]] = {
-    (0x00, None): Row(identity.nothing, Access.DESCRIBES),
-    (0x03, None): Row(identity.request_sense, Access.ALWAYS, 0),
-    (0x08, None): Row(blocks.read, Access.READS),
-    (0x0A, None): Row(blocks.write, Access.WRITES),
-    (0x12, None): Row(identity.inquiry, Access.ALWAYS, 1),
-    (0x16, None): Row(reservations.reserve, Access.DESCRIBES, 0),
-    (0x17, None): Row(reservations.release, Access.ALWAYS, 0),
-    (0x1A, None): Row(identity.mode_sense_6, Access.READS),
-    (0x1B, None): Row(identity.nothing, Access.DESCRIBES),
-    (0x25, None): Row(identity.read_capacity_10, Access.DESCRIBES),
-    (0x41, None): Row(blocks.write_same, Access.WRITES, blocks.UNMAP),
-    (0x42, None): Row(blocks.unmap, Access.WRITES, 0),
-    (0x5A, None): Row(identity.mode_sense_10, Access.READS),
-    (0x5E, 0): Row(reservations.read_keys, Access.DESCRIBES),
-    (0x5E, 1): Row(reservations.read_reservation, Access.DESCRIBES),
-    (0x5E, 2): Row(reservations.report_capabilities, Access.DESCRIBES),
-    (0x5E, 3): Row(reservations.read_full_status, Access.DESCRIBES),
-    **{(0x5F, int(action)): Row(reservations.reserve_out, Access.DESCRIBES) for action in Action},
-    (0x89, None): Row(blocks.compare_and_write, Access.WRITES, DPO | FUA | FUA_NV),
-    (0x8B, None): Row(blocks.or_write, Access.WRITES, DPO | FUA | FUA_NV),
-    (0x93, None): Row(blocks.write_same, Access.WRITES, blocks.UNMAP | blocks.NDOB),
-    (0x9E, 0x10): Row(identity.read_capacity_16, Access.DESCRIBES),
-    (0x9E, 0x12): Row(blocks.get_lba_status, Access.READS),
-    (0xA0, None): Row(identity.report_luns, Access.ALWAYS),
-    (0xA3, 0x0C): Row(_report_opcodes, Access.DESCRIBES),
-    **_in_all_lengths(Row(blocks.read, Access.READS, DPO | FUA | FUA_NV), 0x28, 0xA8, 0x88),
-    **_in_all_lengths(Row(blocks.write, Access.WRITES, DPO | FUA | FUA_NV), 0x2A, 0xAA, 0x8A),
-    **_in_all_lengths(Row(blocks.write, Access.WRITES, DPO | blocks.BYTCHK), 0x2E, 0xAE, 0x8E),
-    **_in_all_lengths(Row(blocks.verify, Access.READS, DPO | blocks.BYTCHK), 0x2F, 0xAF, 0x8F),
-    **_in_all_lengths(Row(blocks.prefetch, Access.READS, IMMED), 0x34, 0x90),
-    **_in_all_lengths(Row(blocks.synchronize_cache, Access.READS), 0x35, 0x91),
+COMMANDS: Final[dict[tuple[int, int | None], ScsiCommand]] = {
+    (0x00, None): ScsiCommand(identity.nothing, Access.DESCRIBES),
+    (0x03, None): ScsiCommand(identity.request_sense, Access.ALWAYS, 0),
+    (0x08, None): ScsiCommand(blocks.read, Access.READS),
+    (0x0A, None): ScsiCommand(blocks.write, Access.WRITES),
+    (0x12, None): ScsiCommand(identity.inquiry, Access.ALWAYS, 1),
+    (0x16, None): ScsiCommand(reservations.reserve, Access.DESCRIBES, 0),
+    (0x17, None): ScsiCommand(reservations.release, Access.ALWAYS, 0),
+    (0x1A, None): ScsiCommand(identity.mode_sense_6, Access.READS),
+    (0x1B, None): ScsiCommand(identity.nothing, Access.DESCRIBES),
+    (0x25, None): ScsiCommand(identity.read_capacity_10, Access.DESCRIBES),
+    (0x41, None): ScsiCommand(blocks.write_same, Access.WRITES, blocks.UNMAP),
+    (0x42, None): ScsiCommand(blocks.unmap, Access.WRITES, 0),
+    (0x5A, None): ScsiCommand(identity.mode_sense_10, Access.READS),
+    (0x5E, 0): ScsiCommand(reservations.read_keys, Access.DESCRIBES),
+    (0x5E, 1): ScsiCommand(reservations.read_reservation, Access.DESCRIBES),
+    (0x5E, 2): ScsiCommand(reservations.report_capabilities, Access.DESCRIBES),
+    (0x5E, 3): ScsiCommand(reservations.read_full_status, Access.DESCRIBES),
+    **{(0x5F, int(action)): ScsiCommand(reservations.reserve_out, Access.DESCRIBES) for action in Action},
+    (0x89, None): ScsiCommand(blocks.compare_and_write, Access.WRITES, DPO | FUA | FUA_NV),
+    (0x8B, None): ScsiCommand(blocks.or_write, Access.WRITES, DPO | FUA | FUA_NV),
+    (0x93, None): ScsiCommand(blocks.write_same, Access.WRITES, blocks.UNMAP | blocks.NDOB),
+    (0x9E, 0x10): ScsiCommand(identity.read_capacity_16, Access.DESCRIBES),
+    (0x9E, 0x12): ScsiCommand(blocks.get_lba_status, Access.READS),
+    (0xA0, None): ScsiCommand(identity.report_luns, Access.ALWAYS),
+    (0xA3, 0x0C): ScsiCommand(_report_opcodes, Access.DESCRIBES),
+    **_in_all_lengths(ScsiCommand(blocks.read, Access.READS, DPO | FUA | FUA_NV), 0x28, 0xA8, 0x88),
+    **_in_all_lengths(ScsiCommand(blocks.write, Access.WRITES, DPO | FUA | FUA_NV), 0x2A, 0xAA, 0x8A),
+    **_in_all_lengths(ScsiCommand(blocks.write, Access.WRITES, DPO | blocks.BYTCHK), 0x2E, 0xAE, 0x8E),
+    **_in_all_lengths(ScsiCommand(blocks.verify, Access.READS, DPO | blocks.BYTCHK), 0x2F, 0xAF, 0x8F),
+    **_in_all_lengths(ScsiCommand(blocks.prefetch, Access.READS, IMMED), 0x34, 0x90),
+    **_in_all_lengths(ScsiCommand(blocks.synchronize_cache, Access.READS), 0x35, 0x91),
 }
 """By operation code, and service action if it has any."""
 WITH_ACTIONS: Final = frozenset(opcode for opcode, action in COMMANDS if action is not None)

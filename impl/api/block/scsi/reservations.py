@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from impl.api.block.scsi.task import Failed, Nexus, Sense, Task, require
+from impl.api.block.scsi.task import Nexus, ScsiError, Sense, Task, require
 from impl.services.volumes.catalog import Reservations, Volumes
 
 TYPES: Final = (1, 3, 5, 6, 7, 8)
@@ -51,19 +51,19 @@ class _Request(NamedTuple):
 def check(nexus: Nexus, access: Access) -> None:
     """Fail a command that another initiator's reservation forbids."""
     if access is not Access.ALWAYS and nexus.unit.reserved_by not in ("", nexus.port):
-        raise Failed
+        raise ScsiError
     state = nexus.disk.volume.reservations
     is_exempt = not state.type or nexus.port == state.holder or nexus.disk.is_read_only
     if is_exempt or (state.type in FOR_REGISTRANTS and nexus.port in state.keys):
         return
     if access is Access.WRITES or (access is Access.READS and state.type not in WRITE_EXCLUSIVE):
-        raise Failed
+        raise ScsiError
 
 
 async def reserve(task: Task) -> None:
     """RESERVE(6)."""
     if task.disk.volume.reservations.keys:
-        raise Failed
+        raise ScsiError
     task.nexus.unit.reserved_by = task.nexus.port
 
 
@@ -129,15 +129,15 @@ async def reserve_out(task: Task) -> None:
 def _after(state: Reservations, request: _Request) -> Reservations:
     """The state after a request. Pure; raises Failed."""
     if request.action is not Action.REGISTER_AND_IGNORE and request.key != state.keys.get(request.port, 0):
-        raise Failed
+        raise ScsiError
     if request.action in (Action.REGISTER, Action.REGISTER_AND_IGNORE):
         return _with_keys(state, state.keys | {request.port: request.action_key})
     if request.port not in state.keys:
-        raise Failed
+        raise ScsiError
     match request.action:
         case Action.RESERVE:
             if state.type and not (_holds(state, request.port) and state.type == request.type):
-                raise Failed
+                raise ScsiError
             return _reserved(state, request)
         case Action.RELEASE if _holds(state, request.port):
             require(state.type == request.type, Sense.INVALID_RELEASE)
@@ -156,7 +156,7 @@ def _preempted(state: Reservations, request: _Request) -> Reservations:
     if takes_over:
         return _reserved(_with_keys(state, others | {request.port: request.key}), request)
     if others == state.keys:
-        raise Failed
+        raise ScsiError
     return _with_keys(state, others)
 
 

@@ -48,7 +48,7 @@ class Sense(Enum):
         return struct.pack(">BxBIB4xBBI", first, key, information or 0, 10, code, qualifier, pointer)
 
 
-class Failed(Exception):
+class ScsiError(Exception):
     """A command ends with CHECK CONDITION and this sense; without one, with RESERVATION CONFLICT."""
 
     def __init__(self, sense: Sense | None = None, information: int | None = None, cdb_byte: int = 0) -> None:
@@ -59,7 +59,7 @@ class Failed(Exception):
 def require(condition: object, sense: Sense = Sense.INVALID_FIELD) -> None:
     """Fail the command unless a condition holds."""
     if not condition:
-        raise Failed(sense)
+        raise ScsiError(sense)
 
 
 @dataclass

@@ -16,7 +16,7 @@ from impl.api.block.iscsi.target import PREFIX, IscsiServer
 from impl.api.block.nbd.handshake import NbdServer
 from impl.api.block.nvme.target import DISCOVERY, NvmeServer
 from impl.api.block.scsi.commands import COMMANDS, execute
-from impl.api.block.scsi.task import Failed, Nexus, Task, Unit
+from impl.api.block.scsi.task import Nexus, ScsiError, Task, Unit
 from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connection, Port, digest
 from impl.config.apis import ChapAccount, VolumeSettings
 from impl.config.schema import Address
@@ -149,7 +149,7 @@ async def scsi(disk: VolumeDevice, port: str, cdb: bytes, content: bytes = b"") 
     nexus = Nexus(port, Unit(), disk, disk.size_bytes, lambda: None, lambda: None)
     try:
         await execute(Task(nexus, 0, cdb.ljust(16, b"\0"), content))
-    except Failed as failure:
+    except ScsiError as failure:
         return failure.status
     return 0
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
 from impl.errors import Unauthorised
 from impl.model import INLINE_BODY_BYTES_MAX

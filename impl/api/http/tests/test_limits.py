@@ -8,7 +8,7 @@ import pytest
 from impl.api.http.body import HIGH_BYTES
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.native.api import HEALTH
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
 from impl.config.limits import HttpLimits
 from impl.errors import DiskFull

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from impl.api.native.api import HEALTH
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, request_bytes, run
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import until

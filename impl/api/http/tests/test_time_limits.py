@@ -6,7 +6,7 @@ import pytest
 
 from impl.api.http.body import HIGH_BYTES
 from impl.api.native.api import HEALTH
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, refusal, request_bytes, run
 from impl.config.limits import HttpLimits
 from impl.model import INLINE_BODY_BYTES_MAX

@@ -10,7 +10,7 @@ from tornado.routing import AnyMatches, Rule, RuleRouter
 
 from impl.api.http.accelerator import accelerator
 from impl.api.http.connection import Connection
-from impl.api.native.rights import BLOBS
+from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import serving
 
 BODIES = (b"small", bytes(5_000_000))

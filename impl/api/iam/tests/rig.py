@@ -3,14 +3,14 @@
 import hashlib
 from typing import Any
 
-from impl.access.arns import iam_arn
 from impl.access.authorizer import decide
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.iam.account import Account
-from impl.access.policy_conditions import Connection, RequestProperties
+from impl.access.names import iam_arn
+from impl.access.policy_conditions import ConnectionProperties, RequestProperties
 from impl.access.tests.policies import S3, Statement, document
 from impl.api.iam.api import SERVICES
-from impl.api.iam.call import Call
+from impl.api.iam.call import IamCall
 from impl.api.iam.wire import Parameters
 from impl.api.tests.double import NodeDouble
 from impl.config.apis import AccessSettings, S3Settings
@@ -18,7 +18,7 @@ from impl.environment import RealClock, RealRandom
 from impl.server.tests.rig import services_over
 
 OWNER = Identity("AKIAOWNER", "acme")
-PROPERTIES = RequestProperties(0, "us-east-1", Connection("192.0.2.1", True))
+PROPERTIES = RequestProperties(0, "us-east-1", ConnectionProperties("192.0.2.1", True))
 ISSUER = "https://issuer.example"
 
 
@@ -59,7 +59,7 @@ class Iam:
 
     async def call(self, caller: Identity, action: str, /, **given: str) -> Any:
         name, random = f"{SERVICES[action]}:{action}", _Repeatable((action, given))
-        return await self.api.run(Call(name, caller, PROPERTIES, Parameters(given), Account(""), random, (ISSUER,)))
+        return await self.api.run(IamCall(name, caller, PROPERTIES, Parameters(given), Account(""), random, (ISSUER,)))
 
     async def identity(self, result: Any) -> Identity:
         """The caller with the credentials in a result."""

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 import pytest
 from msgspec.structs import replace
 
-from impl.access.arns import account_id
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.iam import store
 from impl.access.iam.errors import LimitExceeded, NoSuchEntity, ValidationError
 from impl.access.iam.records import User
+from impl.access.names import account_id
 from impl.access.tests.policies import S3, allow, document
 from impl.api.iam.tests.rig import OWNER, Iam, may
 from impl.errors import InternalError, NoQuorum

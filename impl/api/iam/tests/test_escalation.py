@@ -16,13 +16,13 @@ import botocore.session
 import msgspec
 import pytest
 
-from impl.access.arns import account_id
 from impl.access.credentials import Identity
 from impl.access.iam.records import AccessKey
 from impl.access.iam.store import START
+from impl.access.names import account_id
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.api import SERVICES
-from impl.api.iam.operations import ROWS
+from impl.api.iam.operations import ACTIONS
 from impl.api.iam.tests.rig import ISSUER, OWNER, Iam, arn, may, trusting
 from impl.errors import AmberioError
 from impl.model import Head
@@ -59,7 +59,7 @@ LISTS = {
     "TagKeys": {"TagKeys.member.1": "team"},
 }
 SESSIONS = ("AssumeRole", "GetSessionToken", "GetFederationToken")
-CHANGES = (*(name for name in ROWS if not name.startswith(("Get", "List", "Simulate"))), *SESSIONS)
+CHANGES = (*(name for name in ACTIONS if not name.startswith(("Get", "List", "Simulate"))), *SESSIONS)
 
 _FOR_BOTH = {
     "AssumeRole",
@@ -230,7 +230,7 @@ def test_every_action_needs_the_permission_of_its_own_name() -> None:
     async def story() -> None:
         search = Search()
         start = await search.set_up()
-        for action in ROWS:
+        for action in ACTIONS:
             search.restore(start)
             attacker = await search.attacker(
                 "user", [{"Effect": "Allow", "NotAction": f"iam:{action}", "Resource": "*"}]

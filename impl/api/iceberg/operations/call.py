@@ -18,11 +18,11 @@ import msgspec
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, json_response
 from impl.request_scope import reserve
-from impl.services.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
+from impl.services.catalog.entries import SEPARATOR, CatalogEntry, EntryKind, Name, checked
 from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.files import LISTED_BYTES
 from impl.services.catalog.resources import Resource
-from impl.services.catalog.store import Key, Transaction
+from impl.services.catalog.store import IdempotencyKey, Transaction
 from impl.services.catalog.warehouse import Catalog, Warehouse
 
 NAMESPACE: Final = "/namespaces/{namespace}"
@@ -47,7 +47,7 @@ class Identifier(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True)
-class Call:
+class IcebergCall:
     """An authenticated request. `segments` are the variable parts of its URL, still percent-encoded."""
 
     request: Request
@@ -80,28 +80,30 @@ class Call:
         """The body. Raises CatalogError."""
         return arguments.json_body(self.content, kind, CatalogError)
 
-    async def find(self, kind: Kind, name: Name) -> Resource:
+    async def find(self, kind: EntryKind, name: Name) -> Resource:
         """Something that the body names. Raises CatalogError."""
         return await Resource.find(self.warehouse, kind, checked(name))
 
     async def resource(self) -> Resource:
         """What the URL names: a table, a view, a namespace or the warehouse."""
-        kind: Kind = "view" if "view" in self.segments else "table"
+        kind: EntryKind = "view" if "view" in self.segments else "table"
         if kind in self.segments:
             return await self.find(kind, (*self.namespace, unquote_plus(self.segments[kind])))
         return await Resource.find(self.warehouse, "namespace", self.namespace)
 
-    async def change(self, queue: str, decide: Callable[[Transaction[Entry]], Awaitable[T]]) -> T | None:
+    async def change(self, queue: str, decide: Callable[[Transaction[CatalogEntry]], Awaitable[T]]) -> T | None:
         """As `Store.change`, with the request's Idempotency-Key."""
         request, key = self.request, None
         if text := request.header(b"idempotency-key"):
-            key = Key.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
+            key = IdempotencyKey.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
         return await self.catalog.store.change(queue, decide, key)
 
-    async def edit(self, resource: Resource, action: str, edited: Callable[[Entry], Entry | None]) -> Entry | None:
+    async def edit(
+        self, resource: Resource, action: str, edited: Callable[[CatalogEntry], CatalogEntry | None]
+    ) -> CatalogEntry | None:
         """Change one entry, if the caller may. Returns it as it was; None if an earlier attempt has done this."""
 
-        async def decide(transaction: Transaction[Entry]) -> Entry:
+        async def decide(transaction: Transaction[CatalogEntry]) -> CatalogEntry:
             entry = (await resource.within(transaction)).require(action).entry
             transaction.put(resource.path, edited(entry))
             return entry
@@ -132,22 +134,22 @@ class Call:
         return json_response(200, {field: found, "next-page-token": None})
 
 
-Handler = Callable[[Call], Awaitable[Response]]
+IcebergHandler = Callable[[IcebergCall], Awaitable[Response]]
 
 
-class Row(NamedTuple):
+class IcebergOperation(NamedTuple):
     """An operation. `url` is below /v1/{prefix}."""
 
     method: str
     url: str
-    handle: Handler
+    handle: IcebergHandler
 
 
-def operation(method: str, *urls: str) -> Callable[[Handler], Handler]:
+def operation(method: str, *urls: str) -> Callable[[IcebergHandler], IcebergHandler]:
     """Declare a function as the handler of these URLs."""
 
-    def declare(handle: Handler) -> Handler:
-        vars(handle)["rows"] = [Row(method, url, handle) for url in urls]
+    def declare(handle: IcebergHandler) -> IcebergHandler:
+        vars(handle)["rows"] = [IcebergOperation(method, url, handle) for url in urls]
         return handle
 
     return declare

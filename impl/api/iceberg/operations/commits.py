@@ -6,19 +6,19 @@ from typing import Final
 import msgspec
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
+from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, IcebergCall, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
-from impl.services.catalog.commits import Version, admitted, after_commit, apply, current
-from impl.services.catalog.entries import Entry
+from impl.services.catalog.commits import MetadataFile, admitted, after_commit, apply, current
+from impl.services.catalog.entries import CatalogEntry
 from impl.services.catalog.errors import CatalogError
-from impl.services.catalog.formats.tables import Change
+from impl.services.catalog.formats.tables import TableChange
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 
 TABLE_CONCURRENCY: Final = 100
 
 
-class _TableChange(Change, frozen=True, kw_only=True):
+class _TableChange(TableChange, frozen=True, kw_only=True):
     identifier: Identifier
 
 
@@ -27,9 +27,9 @@ class _Changes(msgspec.Struct, frozen=True, rename="kebab"):
 
 
 @operation("POST", TABLE)
-async def update_table(call: Call) -> Response:
+async def update_table(call: IcebergCall) -> Response:
     """Change a table, or create a staged one."""
-    resource, change = await call.resource(), call.body(Change)
+    resource, change = await call.resource(), call.body(TableChange)
     version = await call.change(admitted(resource, change).path, partial(apply, resource, change))
     if version is None:
         try:
@@ -41,20 +41,20 @@ async def update_table(call: Call) -> Response:
 
 
 @operation("POST", VIEW)
-async def replace_view(call: Call) -> Response:
+async def replace_view(call: IcebergCall) -> Response:
     """Change a view."""
     return await update_table(call)
 
 
 @operation("POST", "/transactions/commit")
-async def commit_transaction(call: Call) -> Response:
+async def commit_transaction(call: IcebergCall) -> Response:
     """Change several tables, of any namespaces, atomically."""
     changes = call.body(_Changes).table_changes
     if not 0 < len({change.identifier for change in changes}) == len(changes) <= TABLE_CONCURRENCY:
         raise CatalogError(f"a transaction changes 1 to {TABLE_CONCURRENCY} tables, each of them once")
     named = [(admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
-    async def apply_all(transaction: Transaction[Entry]) -> list[tuple[Resource, Version]]:
+    async def apply_all(transaction: Transaction[CatalogEntry]) -> list[tuple[Resource, MetadataFile]]:
         """Drops the contents: the metadata of all tables together may be gigabytes."""
         return [(table, (await apply(table, change, transaction))._replace(content=b"")) for table, change in named]
 

@@ -11,11 +11,19 @@ from urllib.parse import parse_qs, unquote_plus, urlsplit
 
 import msgspec
 
-from impl.access.arns import resource_of
-from impl.access.auth.canonical import canonical_pairs, canonical_path, canonical_request
 from impl.access.auth.payload import UNSIGNED
-from impl.access.auth.signing import ALGORITHM, Scope, sign, signing_key, string_to_sign
+from impl.access.auth.signing import (
+    ALGORITHM,
+    Scope,
+    canonical_pairs,
+    canonical_path,
+    canonical_request,
+    sign,
+    signing_key,
+    string_to_sign,
+)
 from impl.access.iam.sessions import Temporary
+from impl.access.names import resource_of
 from impl.api.s3.wire.names import copy_source
 from impl.services.catalog.entries import is_within
 from impl.services.catalog.errors import Forbidden

@@ -12,13 +12,12 @@ import msgspec
 
 from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.operations import delegation
-from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
-from impl.services.catalog.commits import Version, digest, read_version, visible
-from impl.services.catalog.entries import SEPARATOR, Entry
-from impl.services.catalog.files import Files
+from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, IcebergCall, operation
+from impl.services.catalog.commits import MetadataFile, digest, read_version, visible
+from impl.services.catalog.entries import SEPARATOR, CatalogEntry
+from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Json
-from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.resources import Resource
 
 _REPORTS: Final = ("scan-report", "commit-report")
@@ -26,7 +25,7 @@ _GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")
 
 
 @operation("GET", TABLE, VIEW)
-async def load(call: Call) -> Response:
+async def load(call: IcebergCall) -> Response:
     """A table or a view with its metadata; 304 if the client has that already."""
     resource = await call.resource()
     files, location = await visible(resource)
@@ -35,14 +34,14 @@ async def load(call: Call) -> Response:
         return Response(304, (("ETag", etag),))
     if call.query.get("snapshots") == "refs" and resource.kind == "table":
         job = partial(jobs.only_referenced_snapshots, location)
-        version = Version(location, await call.catalog.run(job, JobFiles(files.at(location))))
+        version = MetadataFile(location, await call.catalog.run(job, JobFiles(files.at(location))))
     else:
         version = await read_version(files.at(location), location)
     return await loaded(call, resource, files, version)
 
 
 @operation("GET", TABLE + "/credentials")
-async def load_credentials(call: Call) -> Response:
+async def load_credentials(call: IcebergCall) -> Response:
     """New credentials for a table's files."""
     table = await call.resource()
     files, _ = await visible(table)
@@ -50,18 +49,18 @@ async def load_credentials(call: Call) -> Response:
 
 
 @operation("POST", TABLE + "/sign")
-async def sign_request(call: Call) -> Response:
+async def sign_request(call: IcebergCall) -> Response:
     """Sign one S3 request for a file of a table, which may be staged."""
     table, asked = (await call.resource()).require("LoadTable"), call.body(delegation.Unsigned)
     generated = _GENERATED.match(asked.location) if table.found is None else None
     if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
-        table = table.having(Entry("table", location=generated[0], is_managed=True)).require("CreateTable")
+        table = table.having(CatalogEntry("table", location=generated[0], is_managed=True)).require("CreateTable")
     files, _ = await visible(table)
     return json_response(200, await delegation.signed(table, files, asked), (delegation.NO_STORE,))
 
 
 @operation("POST", TABLE + "/plan")
-async def plan_table_scan(call: Call) -> Response:
+async def plan_table_scan(call: IcebergCall) -> Response:
     """All files that a scan must read, in this one answer."""
     files, location = await visible(await call.resource())
     job = partial(jobs.plan_scan, location, call.body(Json), call.request.request_id)
@@ -69,14 +68,14 @@ async def plan_table_scan(call: Call) -> Response:
 
 
 @operation("DELETE", TABLE + "/plan/{plan-id}")
-async def cancel_planning(call: Call) -> Response:
+async def cancel_planning(call: IcebergCall) -> Response:
     """Clients release each plan after use. The server has kept nothing."""
     (await call.resource()).require("LoadTable")
     return NO_CONTENT
 
 
 @operation("POST", TABLE + "/metrics")
-async def report_metrics(call: Call) -> Response:
+async def report_metrics(call: IcebergCall) -> Response:
     """Count an engine's report of a scan or a commit."""
     (await call.resource()).require("LoadTable")
     kind = call.body(Json).get("report-type")
@@ -84,7 +83,7 @@ async def report_metrics(call: Call) -> Response:
     return NO_CONTENT
 
 
-async def loaded(call: Call, resource: Resource, files: Files, version: Version) -> Response:
+async def loaded(call: IcebergCall, resource: Resource, files: Files, version: MetadataFile) -> Response:
     """The answer with a table or view, and the access to its files that the client asks for."""
     wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
     if "vended-credentials" in wanted:
@@ -97,15 +96,15 @@ async def loaded(call: Call, resource: Resource, files: Files, version: Version)
     return json_response(200, version.fields | access, (("ETag", _etag(call, version.location)), delegation.NO_STORE))
 
 
-def _stored(call: Call, files: Files, config: dict[str, str]) -> Json:
+def _stored(call: IcebergCall, files: Files, config: dict[str, str]) -> Json:
     return {"storage-credentials": [{"prefix": files.directory, "config": call.s3_settings | config}] if config else []}
 
 
-def _delegation(call: Call) -> str:
+def _delegation(call: IcebergCall) -> str:
     return call.request.header(b"x-iceberg-access-delegation") or ""
 
 
-def _etag(call: Call, location: str) -> str:
+def _etag(call: IcebergCall, location: str) -> str:
     """It changes before the credentials in an answer expire."""
     period = call.catalog.clock.now_ms() // (delegation.LIFETIME_S * 1000 // 2) if _delegation(call) else 0
     return f'"{digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'

@@ -8,16 +8,24 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
-from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
+from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, IcebergCall, Identifier, operation
 from impl.api.iceberg.operations.loading import loaded
-from impl.services.catalog.commits import Version, check_free, claim, count, current, publish, read_version, relocated
+from impl.services.catalog.commits import (
+    MetadataFile,
+    check_free,
+    count,
+    current,
+    publish,
+    read_version,
+    relocated,
+    take_name,
+)
 from impl.services.catalog.compaction import to_purge
-from impl.services.catalog.entries import Entry, Kind, dotted
+from impl.services.catalog.entries import CatalogEntry, EntryKind, dotted
 from impl.services.catalog.errors import AlreadyExists, CatalogError
-from impl.services.catalog.files import Files
+from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats import jobs
 from impl.services.catalog.formats.tables import Json
-from impl.services.catalog.job_files import JobFiles
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
 
@@ -40,7 +48,7 @@ class _Renaming(msgspec.Struct, frozen=True):
 
 
 @operation("HEAD", NAMESPACE, TABLE, VIEW)
-async def exists(call: Call) -> Response:
+async def exists(call: IcebergCall) -> Response:
     """Is there such a namespace, table or view?"""
     resource = await call.resource()
     _ = resource.require(f"Load{resource.kind.title()}").entry
@@ -48,7 +56,7 @@ async def exists(call: Call) -> Response:
 
 
 @operation("GET", NAMESPACE + "/tables", NAMESPACE + "/views")
-async def list_members(call: Call) -> Response:
+async def list_members(call: IcebergCall) -> Response:
     """The names of a namespace's tables, or of its views."""
     kind, start = _kind(call), call.warehouse.member_path((*call.namespace, ""))
     _ = (await call.resource()).require(f"List{kind.title()}s").entry
@@ -63,12 +71,12 @@ async def list_members(call: Call) -> Response:
 
 
 @operation("POST", NAMESPACE + "/tables", NAMESPACE + "/views")
-async def create(call: Call) -> Response:
+async def create(call: IcebergCall) -> Response:
     """Create a table or a view. A staged table is only described; its first commit creates it."""
     kind, asked, catalog = _kind(call), call.body(_New), call.catalog
     action = f"Create{kind.title()}"
     named = (await call.find(kind, (*call.namespace, asked.name))).require(action)
-    entry = Entry(kind, location=named.new_location(), is_managed=True, creation_id=catalog.random.token())
+    entry = CatalogEntry(kind, location=named.new_location(), is_managed=True, creation_id=catalog.random.token())
     if asked.location:
         entry = relocated(named, entry, asked.location.rstrip("/"))
     named.check_prefixes(entry.location)
@@ -79,17 +87,17 @@ async def create(call: Call) -> Response:
     if asked.stage_create and kind == "table":
         check_free(named)
         await _stage(call, new)
-        return await loaded(call, new, await new.files(action), Version("", metadata.content))
+        return await loaded(call, new, await new.files(action), MetadataFile("", metadata.content))
 
-    async def add(transaction: Transaction[Entry]) -> Version:
-        await claim(new, transaction)
+    async def add(transaction: Transaction[CatalogEntry]) -> MetadataFile:
+        await take_name(new, transaction)
         return await publish(new, action, metadata, transaction)
 
     return await _added(call, new, add)
 
 
 @operation("POST", NAMESPACE + "/register", NAMESPACE + "/register-view")
-async def register(call: Call) -> Response:
+async def register(call: IcebergCall) -> Response:
     """Add a table or a view whose metadata the caller can read with its own rights in the bucket."""
     kind, asked = _kind(call), call.body(_Existing)
     named = (await call.find(kind, (*call.namespace, asked.name))).require(f"Create{kind.title()}")
@@ -100,14 +108,14 @@ async def register(call: Call) -> Response:
     named.check_choice(location, call.namespace)
     named.check_prefixes(location)
     _check_home(version.location, location)
-    entry = Entry(kind, version.location, location, call.warehouse.is_owner, call.catalog.random.token())
+    entry = CatalogEntry(kind, version.location, location, call.warehouse.is_owner, call.catalog.random.token())
 
-    async def add(transaction: Transaction[Entry]) -> Version:
+    async def add(transaction: Transaction[CatalogEntry]) -> MetadataFile:
         now, old = await named.within(transaction), entry
         if asked.overwrite and now.found is not None and now.found.kind == kind:
             old = now.require(f"Drop{kind.title()}").entry
         else:
-            await claim(named, transaction)
+            await take_name(named, transaction)
         transaction.put(
             named.path,
             replace(
@@ -126,14 +134,14 @@ async def register(call: Call) -> Response:
 
 
 @operation("POST", "/tables/rename", "/views/rename")
-async def rename(call: Call) -> Response:
+async def rename(call: IcebergCall) -> Response:
     """Rename a table or a view, also into another namespace, atomically. Its policies and filters go with it."""
     kind, asked = _kind(call), call.body(_Renaming)
     actions = (f"Load{kind.title()}", f"Rename{kind.title()}")
     source = (await call.find(kind, asked.source.whole)).require(*actions)
     target = (await call.find(kind, asked.destination.whole)).having(None).require(f"Create{kind.title()}")
 
-    async def move(transaction: Transaction[Entry]) -> None:
+    async def move(transaction: Transaction[CatalogEntry]) -> None:
         entry = (await source.within(transaction)).require(*actions).entry
         if (other := await transaction.get(target.path)) is not None:
             names = f"{dotted(source.name)} to {dotted(target.name)}"
@@ -151,12 +159,12 @@ async def rename(call: Call) -> Response:
 
 
 @operation("DELETE", TABLE, VIEW)
-async def drop(call: Call) -> Response:
+async def drop(call: IcebergCall) -> Response:
     """Remove a table or a view from the catalog; with purgeRequested=true, then delete its files."""
     named, purges = await call.resource(), call.query.get("purgeRequested", "").lower() == "true"
     action = f"Drop{named.kind.title()}"
 
-    async def remove(transaction: Transaction[Entry]) -> list[tuple[Files, str]]:
+    async def remove(transaction: Transaction[CatalogEntry]) -> list[tuple[Files, str]]:
         resource = await named.within(transaction)
         _ = resource.require(action).entry
         await count(resource, -1, transaction)
@@ -175,23 +183,25 @@ def _check_home(file: str, location: str) -> None:
         raise CatalogError(f"{file} claims the location {location}; if that is right, copy it to {location}/metadata/")
 
 
-def _kind(call: Call) -> Kind:
+def _kind(call: IcebergCall) -> EntryKind:
     return "view" if call.request.path.endswith(("/views", "/register-view", "/views/rename")) else "table"
 
 
-async def _stage(call: Call, table: Resource) -> None:
+async def _stage(call: IcebergCall, table: Resource) -> None:
     path = call.warehouse.staged_path(table.name, table.entry.location)
     _ = (await call.resource()).entry
 
-    async def note(transaction: Transaction[Entry]) -> None:
+    async def note(transaction: Transaction[CatalogEntry]) -> None:
         await transaction.get(path)
-        transaction.put(path, Entry("staged"))
+        transaction.put(path, CatalogEntry("staged"))
 
     if table.entry.is_managed:
         await call.catalog.store.change(path, note)
 
 
-async def _added(call: Call, new: Resource, add: Callable[[Transaction[Entry]], Awaitable[Version]]) -> Response:
+async def _added(
+    call: IcebergCall, new: Resource, add: Callable[[Transaction[CatalogEntry]], Awaitable[MetadataFile]]
+) -> Response:
     files = await new.files(f"Create{new.kind.title()}")
     if (version := await call.change(new.parent_path, add)) is not None:
         return await loaded(call, new, files, version)

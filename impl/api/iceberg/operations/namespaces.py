@@ -6,8 +6,8 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response, json_response
-from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, Call, operation, split
-from impl.services.catalog.entries import Entry, Name, decoded, dotted
+from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, IcebergCall, operation, split
+from impl.services.catalog.entries import CatalogEntry, Name, decoded, dotted
 from impl.services.catalog.errors import AlreadyExists, NamespaceNotEmpty, NoSuchNamespace, Unprocessable
 from impl.services.catalog.resources import Resource
 from impl.services.catalog.store import Transaction
@@ -24,7 +24,7 @@ class _NewProperties(msgspec.Struct, frozen=True):
 
 
 @operation("GET", "/namespaces")
-async def list_namespaces(call: Call) -> Response:
+async def list_namespaces(call: IcebergCall) -> Response:
     """The namespaces directly below the warehouse, or below a parent."""
     name = split(call.query.get("parent", "").replace("+", "%2B"))  # some clients encode it twice
     parent = (await Resource.find(call.warehouse, "namespace", name)).require("ListNamespaces")
@@ -34,34 +34,34 @@ async def list_namespaces(call: Call) -> Response:
 
 
 @operation("POST", "/namespaces")
-async def create_namespace(call: Call) -> Response:
+async def create_namespace(call: IcebergCall) -> Response:
     """Create a namespace, with properties."""
     asked = call.body(_NewNamespace)
     namespace = (await call.find("namespace", asked.namespace)).require("CreateNamespace")
 
-    async def create(transaction: Transaction[Entry]) -> None:
+    async def create(transaction: Transaction[CatalogEntry]) -> None:
         if await transaction.get(namespace.path) is not None:
             raise AlreadyExists(f"Namespace already exists: {dotted(namespace.name)}")
-        transaction.put(namespace.path, Entry("namespace", properties=asked.properties or {}))
+        transaction.put(namespace.path, CatalogEntry("namespace", properties=asked.properties or {}))
 
     await call.change(namespace.path, create)
     return json_response(200, {"namespace": namespace.name, "properties": asked.properties or {}})
 
 
 @operation("GET", NAMESPACE)
-async def load_namespace_metadata(call: Call) -> Response:
+async def load_namespace_metadata(call: IcebergCall) -> Response:
     """The properties of a namespace."""
     namespace = (await call.resource()).require("LoadNamespace")
     return json_response(200, {"namespace": namespace.name, "properties": namespace.entry.properties})
 
 
 @operation("DELETE", NAMESPACE)
-async def drop_namespace(call: Call) -> Response:
+async def drop_namespace(call: IcebergCall) -> Response:
     """Remove an empty namespace."""
     namespace = (await call.resource()).require("DropNamespace")
     has_children = await anext(_children(namespace), None) is not None
 
-    def dropped(entry: Entry) -> None:
+    def dropped(entry: CatalogEntry) -> None:
         if entry.members or has_children:
             content = "tables or views" if entry.members else "other namespaces"
             raise NamespaceNotEmpty(f"Namespace {dotted(namespace.name)} is not empty. It contains {content}")
@@ -71,14 +71,14 @@ async def drop_namespace(call: Call) -> Response:
 
 
 @operation("POST", NAMESPACE + "/properties")
-async def update_properties(call: Call) -> Response:
+async def update_properties(call: IcebergCall) -> Response:
     """Set and remove properties."""
     asked = call.body(_NewProperties)
     updates, removals = asked.updates or {}, set(asked.removals or ())
     if both := sorted(removals.intersection(updates)):
         raise Unprocessable(f"these are to be set and removed at once: {', '.join(both)[:200]}")
 
-    def edited(entry: Entry) -> Entry:
+    def edited(entry: CatalogEntry) -> CatalogEntry:
         return replace(entry, properties={k: v for k, v in (entry.properties | updates).items() if k not in removals})
 
     before = await call.edit(await call.resource(), "UpdateNamespace", edited)

@@ -7,15 +7,15 @@ from typing import Final
 
 import msgspec
 
-from impl.access.arns import S3_ARN, account_id
 from impl.access.authorizer import Authorizer, decide, not_authorized
+from impl.access.names import S3_ARN, account_id
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing
-from impl.api.s3.call import Call, owner_of, xml_response
+from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.wire import acls, xml
+from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import CreateBucketConfiguration
 from impl.api.s3.wire.responses import BucketEntry, ListAllMyBucketsResult
-from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.text import xml_text
 from impl.protocol.change import Condition
 from impl.s3_errors import (
@@ -34,7 +34,7 @@ _OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
 _ABSENT: Final = Condition("absent")
 
 
-async def create(call: Call) -> Response:
+async def create(call: S3Call) -> Response:
     """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_check_existing`."""
     name = call.bucket
     _check_namespace(call)
@@ -63,7 +63,7 @@ async def create(call: Call) -> Response:
     return Response(200, (("Location", f"/{name}"),))
 
 
-def _check_namespace(call: Call) -> None:
+def _check_namespace(call: S3Call) -> None:
     """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
     namespace = call.headers.get(_NAMESPACE, "global")
     if namespace not in ("global", "account-regional"):
@@ -73,7 +73,7 @@ def _check_namespace(call: Call) -> None:
         raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
 
 
-async def _check_existing(call: Call, wanted: Bucket, has_acl: bool) -> None:
+async def _check_existing(call: S3Call, wanted: Bucket, has_acl: bool) -> None:
     """For an existing bucket: raises BucketAlreadyExists, or BucketAlreadyOwnedByYou for one's own.
 
     In us-east-1 S3 answers 200 for one's own bucket, and tools rely on it. So do we in that region, unless the
@@ -89,19 +89,19 @@ async def _check_existing(call: Call, wanted: Bucket, has_acl: bool) -> None:
         raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
 
 
-async def delete(call: Call) -> Response:
+async def delete(call: S3Call) -> Response:
     """DeleteBucket, if it is empty."""
     await call.buckets.delete(call.found, call.request.request_id)
     return Response(204)
 
 
-async def head(call: Call) -> Response:
+async def head(call: S3Call) -> Response:
     """HeadBucket."""
     bucket = call.found
     return Response(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
 
 
-async def list_all(call: Call) -> Response:
+async def list_all(call: S3Call) -> Response:
     """ListBuckets: the buckets that the requester owns, all or a page of them."""
     arguments = call.arguments
     prefix = arguments.get("prefix", "")
@@ -120,7 +120,7 @@ async def list_all(call: Call) -> Response:
     return xml_response(ListAllMyBucketsResult(owner_of(identity.owner), entries, prefix or None, token))
 
 
-def _shown_to(call: Call) -> Callable[[Bucket], bool]:
+def _shown_to(call: S3Call) -> Callable[[Bucket], bool]:
     """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
     identity = call.verified.identity
     properties = msgspec.structs.replace(call.properties, parameters={})  # its prefix is not one of keys
@@ -135,13 +135,13 @@ def _shown_to(call: Call) -> Callable[[Bucket], bool]:
     )
 
 
-async def get_location(call: Call) -> Response:
+async def get_location(call: S3Call) -> Response:
     """GetBucketLocation. An empty location means us-east-1."""
     region = call.found.region
     return xml_response(xml.document_of("LocationConstraint", "" if region == "us-east-1" else xml_text(region)))
 
 
-def _object_lock(call: Call) -> ObjectLockConfiguration | None:
+def _object_lock(call: S3Call) -> ObjectLockConfiguration | None:
     name = "x-amz-bucket-object-lock-enabled"
     asked = call.headers.get(name, "false").lower()
     if asked not in ("true", "false"):

@@ -10,7 +10,7 @@ from impl.access.iam.bindings import bind
 from impl.access.policy import parse
 from impl.api.http.exchange import Response
 from impl.api.s3.bucket.configuration import changed, put_documents
-from impl.api.s3.call import Call, owner_of, xml_response
+from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.wire import acls
 from impl.api.s3.wire.requests import OwnershipControls, OwnershipRule
 from impl.api.s3.wire.responses import PolicyStatus
@@ -22,12 +22,12 @@ from impl.s3_errors import (
 from impl.services.rules.bucket import Bucket
 
 
-async def get_acl(call: Call) -> Response:
+async def get_acl(call: S3Call) -> Response:
     """GetBucketAcl."""
     return xml_response(acls.policy_of(owner_of(call.found.owner), call.found.acl))
 
 
-async def put_acl(call: Call) -> Response:
+async def put_acl(call: S3Call) -> Response:
     """PutBucketAcl."""
     document = await call.document(required=False)
 
@@ -37,18 +37,18 @@ async def put_acl(call: Call) -> Response:
     return await changed(call, edit(call.found).acl, edit)
 
 
-async def get_policy(call: Call) -> Response:
+async def get_policy(call: S3Call) -> Response:
     """GetBucketPolicy: returned exactly as it was put."""
     document = _policy_of(call)
     return Response(200, (("Content-Type", "application/json"),), document, len(document))
 
 
-async def get_policy_status(call: Call) -> Response:
+async def get_policy_status(call: S3Call) -> Response:
     """GetBucketPolicyStatus."""
     return xml_response(PolicyStatus(parse(_policy_of(call), call.bucket).is_public))
 
 
-async def put_policy(call: Call) -> Response:
+async def put_policy(call: S3Call) -> Response:
     """PutBucketPolicy."""
     document = await call.document()
     policy = parse(document, call.bucket)
@@ -62,26 +62,26 @@ async def put_policy(call: Call) -> Response:
     return await changed(call, document, edit, 204)
 
 
-async def put_block(call: Call) -> Response:
+async def put_block(call: S3Call) -> Response:
     """PutPublicAccessBlock."""
     block = await call.read(PublicAccessBlockConfiguration)
     return await put_documents(call, 200, public_access_block=block)
 
 
-async def get_ownership(call: Call) -> Response:
+async def get_ownership(call: S3Call) -> Response:
     """GetBucketOwnershipControls."""
     if not (ownership := call.found.documents.ownership):
         raise OwnershipControlsNotFound(BucketName=call.bucket)
     return xml_response(OwnershipControls(OwnershipRule(ownership)))
 
 
-async def put_ownership(call: Call) -> Response:
+async def put_ownership(call: S3Call) -> Response:
     """PutBucketOwnershipControls."""
     wanted = (await call.read(OwnershipControls)).rule.object_ownership
     return await changed(call, wanted, lambda bucket: acls.with_ownership(bucket, wanted))
 
 
-def _policy_of(call: Call) -> bytes:
+def _policy_of(call: S3Call) -> bytes:
     if not call.found.documents.policy:
         raise NoSuchBucketPolicy(BucketName=call.bucket)
     return call.found.documents.policy.encode()

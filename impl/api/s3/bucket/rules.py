@@ -3,12 +3,12 @@
 from typing import Final
 
 from impl import s3_errors
-from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
+from impl.access.names import account_id, resource_of
 from impl.api.http.exchange import Response
 from impl.api.s3 import input_policy
 from impl.api.s3.bucket.configuration import put_documents
-from impl.api.s3.call import Call, xml_response
+from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.wire import rule_checks
 from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
 from impl.services.rules.lifecycle import LifecycleConfiguration
@@ -21,13 +21,13 @@ LIFECYCLE_HEADERS: Final = ((input_policy.SMALL_TRANSITIONS.names[0], "all_stora
 """Terraform waits until it reads this header back."""
 
 
-async def put_object_lock(call: Call) -> Response:
+async def put_object_lock(call: S3Call) -> Response:
     """PutObjectLockConfiguration. It changes no version that exists."""
     wanted = await call.read(ObjectLockConfiguration)
     return await put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
 
-async def put_lifecycle(call: Call) -> Response:
+async def put_lifecycle(call: S3Call) -> Response:
     """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
     wanted = rule_checks.lifecycle(await call.read(LifecycleConfiguration))
     if any(rule.transition for rule in wanted.rule):
@@ -41,12 +41,12 @@ async def put_lifecycle(call: Call) -> Response:
     return Response(200, LIFECYCLE_HEADERS)
 
 
-async def get_notification(call: Call) -> Response:
+async def get_notification(call: S3Call) -> Response:
     """GetBucketNotificationConfiguration."""
     return xml_response(call.found.documents.notification or NotificationConfiguration())
 
 
-async def put_notification(call: Call) -> Response:
+async def put_notification(call: S3Call) -> Response:
     """PutBucketNotificationConfiguration; an empty one switches notifications off."""
     wanted = rule_checks.notification(await call.read(NotificationConfiguration))
     for subscription in wanted.subscriptions:
@@ -54,12 +54,12 @@ async def put_notification(call: Call) -> Response:
     return await put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
 
 
-async def get_logging(call: Call) -> Response:
+async def get_logging(call: S3Call) -> Response:
     """GetBucketLogging."""
     return xml_response(BucketLoggingStatus(call.found.documents.logging))
 
 
-async def put_logging(call: Call) -> Response:
+async def put_logging(call: S3Call) -> Response:
     """PutBucketLogging."""
     wanted = rule_checks.logging(await call.read(BucketLoggingStatus))
     if (to := wanted.logging_enabled) is not None:
@@ -67,7 +67,7 @@ async def put_logging(call: Call) -> Response:
     return await put_documents(call, 200, logging=to)
 
 
-async def put_replication(call: Call) -> Response:
+async def put_replication(call: S3Call) -> Response:
     """PutBucketReplication. It applies to changes from now on."""
     wanted = rule_checks.replication(await call.read(ReplicationConfiguration))
     if not call.found.is_versioned:
@@ -84,12 +84,12 @@ async def put_replication(call: Call) -> Response:
     return await put_documents(call, 200, replication=wanted)
 
 
-async def put_website(call: Call) -> Response:
+async def put_website(call: S3Call) -> Response:
     """PutBucketWebsite."""
     return await put_documents(call, 200, website=rule_checks.website(await call.read(WebsiteConfiguration)))
 
 
-def _check_target(call: Call, name: str, replicas: bool) -> None:
+def _check_target(call: S3Call, name: str, replicas: bool) -> None:
     names = [each.name for each in call.buckets.writers.settings.targets if each.serves(call.found.owner, replicas)]
     if name not in names:
         start = "arn:aws:iam:::role/" if replicas else "arn:aws:sqs:::"
@@ -97,7 +97,7 @@ def _check_target(call: Call, name: str, replicas: bool) -> None:
         raise s3_errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
 
 
-async def _check_log_bucket(call: Call, to: LoggingEnabled) -> None:
+async def _check_log_bucket(call: S3Call, to: LoggingEnabled) -> None:
     """It must have the same owner, and the caller must itself be allowed to write there."""
     bucket = await call.buckets.find(to.target_bucket)
     lock = bucket.documents.object_lock if bucket else None
@@ -107,5 +107,5 @@ async def _check_log_bucket(call: Call, to: LoggingEnabled) -> None:
     authorizer.require("s3:PutObject", f"{to.target_prefix}*")
 
 
-def _may_all(call: Call) -> bool:
+def _may_all(call: S3Call) -> bool:
     return call.authorizer is not None and call.authorizer.may_all

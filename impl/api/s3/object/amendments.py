@@ -11,11 +11,11 @@ from impl.access.acl import PRIVATE
 from impl.access.condition_keys import EXISTING_TAG
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
-from impl.api.s3.call import Call, owner_of, xml_response
+from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.object import objects
 from impl.api.s3.wire import acls, metadata
+from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import RestoreRequest, Tagging
-from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
 from impl.errors import Overloaded
 from impl.model import Attributes, with_attribute
 from impl.protocol.change import Condition
@@ -30,7 +30,7 @@ TRIES_MAX: Final = 64
 """How often a change is retried after a conflict with another write of the object."""
 
 
-async def get_acl(call: Call) -> Response:
+async def get_acl(call: S3Call) -> Response:
     """GetObjectAcl."""
     head = await objects.requested_version(call)
     acl = metadata.acl_of(head.attributes) if call.found.has_acls else PRIVATE
@@ -38,7 +38,7 @@ async def get_acl(call: Call) -> Response:
     return xml_response(document, versions.headers_of_head(call.found, head))
 
 
-async def put_acl(call: Call) -> Response:
+async def put_acl(call: S3Call) -> Response:
     """PutObjectAcl. The object keeps its owner."""
     document = await call.document(required=False)
 
@@ -49,25 +49,25 @@ async def put_acl(call: Call) -> Response:
     return Response(200, await amended(call, (document, *map(call.headers.get, acls.HEADERS)), change))
 
 
-async def get_tags(call: Call) -> Response:
+async def get_tags(call: S3Call) -> Response:
     """GetObjectTagging."""
     head = await objects.requested_version(call)
     tags = Tagging(metadata.tags_of(head.attributes))
     return xml_response(tags, versions.headers_of_head(call.found, head))
 
 
-async def put_tags(call: Call) -> Response:
+async def put_tags(call: S3Call) -> Response:
     """PutObjectTagging."""
     tags = check_tags((await call.read(Tagging)).tags, OBJECT_TAGS_MAX)
     return Response(200, await amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
 
 
-async def delete_tags(call: Call) -> Response:
+async def delete_tags(call: S3Call) -> Response:
     """DeleteObjectTagging."""
     return Response(204, await amended(call, (), lambda kept: metadata.with_tags(kept, ())))
 
 
-async def restore(call: Call) -> Response:
+async def restore(call: S3Call) -> Response:
     """RestoreObject: bring the body of a transitioned object back to the disks for some days.
 
     Unlike in S3, such an object can always be read, from the archive, and a restore is complete with its response:
@@ -90,7 +90,7 @@ async def restore(call: Call) -> Response:
     return Response(200 if was_restored else 202, await amended(call, days, restored))
 
 
-async def amended(call: Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
+async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
     """Change a version's attributes. Returns its answer headers. Raises Overloaded after too many conflicts.
 
     All attempts share one write id, so at most one takes effect, even if the client retries.
@@ -119,7 +119,7 @@ async def amended(call: Call, wanted: object, change: Callable[[Attributes], Att
     raise Overloaded(f"{call.path!r} is being written too often; try again")
 
 
-async def _check_free_space(call: Call, old: Attributes, new: Attributes) -> None:
+async def _check_free_space(call: S3Call, old: Attributes, new: Attributes) -> None:
     """Raises InvalidRequest. The other versions are read only if this one grows beyond its share."""
     is_beyond = metadata_bytes(new) > max(metadata_bytes(old), METADATA_BYTES_MAX // VERSIONS_MAX)
     if is_beyond and (fault := no_room_for_metadata(await call.head(call.path))):

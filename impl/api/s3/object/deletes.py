@@ -9,14 +9,14 @@ from typing import Final
 
 import structlog
 
-from impl.access.actions import action_on
+from impl.access.names import action_on
 from impl.api.http import conditions
 from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Response
 from impl.api.s3 import versions
-from impl.api.s3.call import Call, xml_response
+from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object.objects import refuse, write_condition
-from impl.api.s3.wire.error_responses import answer as error_response
+from impl.api.s3.wire.error_responses import describe as error_response
 from impl.api.s3.wire.names import check_key
 from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
@@ -37,7 +37,7 @@ _MODIFIED: Final = "x-amz-if-match-last-modified-time"
 log = structlog.get_logger(__name__)
 
 
-async def one(call: Call) -> Response:
+async def one(call: S3Call) -> Response:
     """DeleteObject. Deleting a missing object is no error; with versioning, it adds a delete marker."""
     target = _target(call)
     version = versions.requested(call.arguments)
@@ -46,7 +46,7 @@ async def one(call: Call) -> Response:
     return Response(204, versions.headers_of_delete(call.found, written, version))
 
 
-async def many(call: Call) -> Response:
+async def many(call: S3Call) -> Response:
     """DeleteObjects: one answer, with a separate outcome for each key."""
     batch = await call.read(Delete)
     await call.recheck_bucket()
@@ -72,7 +72,7 @@ async def many(call: Call) -> Response:
     return xml_response(DeleteResult(deleted, failed))
 
 
-async def _delete_member(call: Call, target: DeleteTarget, write_id: str | None) -> DeletedEntry:
+async def _delete_member(call: S3Call, target: DeleteTarget, write_id: str | None) -> DeletedEntry:
     condition = NO_CONDITION
     if target.etag == "*":
         condition = Condition("exists")
@@ -85,7 +85,7 @@ async def _delete_member(call: Call, target: DeleteTarget, write_id: str | None)
 
 
 async def _delete(
-    call: Call, target: DeleteTarget, version: int | None, condition: Condition, write_id: str | None
+    call: S3Call, target: DeleteTarget, version: int | None, condition: Condition, write_id: str | None
 ) -> Written:
     has_more = target.size_bytes is not None or target.modified_at_s is not None
     if version is not None and (has_more or condition != NO_CONDITION):
@@ -106,7 +106,7 @@ async def _delete(
     raise OperationAborted()
 
 
-async def _write(call: Call, key: str, version: int | None, condition: Condition, write_id: str | None) -> Written:
+async def _write(call: S3Call, key: str, version: int | None, condition: Condition, write_id: str | None) -> Written:
     path, bucket, node = object_path(call.bucket, key), call.found, call.writer
     if version is not None:
         bypass = call.bypasses_governance(key)
@@ -118,7 +118,7 @@ async def _write(call: Call, key: str, version: int | None, condition: Condition
     return written
 
 
-async def _refusal(call: Call, target: DeleteTarget) -> NotDeleted | None:
+async def _refusal(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
     """Why this client may not delete this member of a batch; None if it may.
 
     A policy may have much to compare with each key, so other requests get their turn in between.
@@ -142,7 +142,7 @@ def _not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
     return NotDeleted(target.key, target.version_id, failure.code, failure.message)
 
 
-def _target(call: Call) -> DeleteTarget:
+def _target(call: S3Call) -> DeleteTarget:
     """The target and conditions of a DeleteObject. Raises InvalidArgument, NotImplementedByS3."""
     if "if-none-match" in call.headers:
         raise NotImplementedByS3(Header="If-None-Match")

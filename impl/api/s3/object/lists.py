@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing
-from impl.api.s3.call import Call, owner_of, xml_response
-from impl.api.s3.listing import Page
+from impl.api.s3.call import S3Call, owner_of, xml_response
+from impl.api.s3.listing import SourcePage
 from impl.api.s3.object.multipart import initiator_and_owner
 from impl.api.s3.wire import metadata
 from impl.api.s3.wire.requests import Owner
@@ -43,14 +43,14 @@ Versions = Sequence[tuple[str, tuple[Version, bool]]]
 Uploads = Sequence[tuple[str, Head]]
 
 
-async def objects_v1(call: Call) -> Response:
+async def objects_v1(call: S3Call) -> Response:
     """ListObjects. As in S3, NextMarker is present only with a delimiter; otherwise clients use the last key."""
     marker = call.arguments.get("marker", "")
     result, keys = await _objects(call, marker, owner_of(call.found.owner))
     return xml_response(replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None))
 
 
-async def objects_v2(call: Call) -> Response:
+async def objects_v2(call: S3Call) -> Response:
     """ListObjectsV2."""
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
@@ -68,7 +68,7 @@ async def objects_v2(call: Call) -> Response:
     return xml_response(result)
 
 
-async def versions(call: Call) -> Response:
+async def versions(call: S3Call) -> Response:
     """ListObjectVersions: all versions and delete markers of each key, newest first."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
     key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("version-id-marker", "")
@@ -98,7 +98,7 @@ async def versions(call: Call) -> Response:
     return xml_response(result)
 
 
-async def uploads(call: Call) -> Response:
+async def uploads(call: S3Call) -> Response:
     """ListMultipartUploads."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-uploads")
     key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("upload-id-marker", "")
@@ -127,7 +127,7 @@ async def uploads(call: Call) -> Response:
     return xml_response(result)
 
 
-def _page_arguments(call: Call, size_name: str) -> tuple[str, str, int, EncodingType]:
+def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, EncodingType]:
     """The prefix, the delimiter, the page size and the encoding of keys. Raises InvalidArgument."""
     arguments = call.arguments
     is_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
@@ -136,8 +136,8 @@ def _page_arguments(call: Call, size_name: str) -> tuple[str, str, int, Encoding
 
 
 async def _objects(
-    call: Call, marker: str | None, owner: Owner | None
-) -> tuple[ListBucketResult, listing.Keys[Summary]]:
+    call: S3Call, marker: str | None, owner: Owner | None
+) -> tuple[ListBucketResult, listing.KeyPage[Summary]]:
     """What both versions of ListObjects return, and the page that it shows."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
     keys = await listing.list_keys(_summaries(call), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=most)
@@ -154,35 +154,35 @@ async def _objects(
     return result, keys
 
 
-def _summaries(call: Call) -> listing.Source[Summary]:
+def _summaries(call: S3Call) -> listing.PageSource[Summary]:
     start = object_path(call.bucket, "")
     skipped = len(start)
 
-    async def source(prefix: str, after: str | None, limit: int) -> Page[Summary]:
+    async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Summary]:
         page = await call.node.list_objects(start + prefix, limit, None if after is None else start + after)
         items = [(summary.path[skipped:], summary) for summary in page.items]
-        return Page(items, None if page.next_after is None else page.next_after[skipped:])
+        return SourcePage(items, None if page.next_after is None else page.next_after[skipped:])
 
     return source
 
 
-def _versions(call: Call) -> listing.Source[Versions]:
+def _versions(call: S3Call) -> listing.PageSource[Versions]:
     start = object_path(call.bucket, "")
 
-    async def source(prefix: str, after: str | None, limit: int) -> Page[Versions]:
+    async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Versions]:
         above = None if after is None else start + after
         paths = min(limit, VERSION_PATHS_MAX)
         page = await call.node.list(start + prefix, paths, above, False, with_older=True)
         items = [(path[len(start) :], _newest_first(head)) for path, head in page.items]
-        return Page(items, None if page.next_after is None else page.next_after[len(start) :])
+        return SourcePage(items, None if page.next_after is None else page.next_after[len(start) :])
 
     return source
 
 
-def _uploads(call: Call) -> listing.Source[Uploads]:
+def _uploads(call: S3Call) -> listing.PageSource[Uploads]:
     start = start_of(call.found)
 
-    async def source(prefix: str, after: str | None, limit: int) -> Page[Uploads]:
+    async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Uploads]:
         above = None if after is None else f"{start}{after.encode().hex()}/{_ABOVE}"
         page = await call.node.list(start + prefix.encode().hex(), limit, above, False)
         items, more = list(page.items), page.next_after
@@ -197,7 +197,7 @@ def _uploads(call: Call) -> listing.Source[Uploads]:
         for path, head in items:
             encoded, _, upload_id = path[len(start) :].partition("/")
             grouped.setdefault(bytes.fromhex(encoded).decode(), []).append((upload_id, head))
-        return Page(list(grouped.items()), next(reversed(grouped), None) if more is not None else None)
+        return SourcePage(list(grouped.items()), next(reversed(grouped), None) if more is not None else None)
 
     return source
 
@@ -215,6 +215,6 @@ def _version_entry(key: str, version: Version, is_latest: bool, owner: Owner) ->
     return VersionEntry(*named, version.etag or "", algorithm, checksum_type, version.size_bytes, storage_class, owner)
 
 
-def _upload_entry(call: Call, key: str, upload_id: str, upload: Head) -> UploadEntry:
+def _upload_entry(call: S3Call, key: str, upload_id: str, upload: Head) -> UploadEntry:
     storage_class = metadata.storage_class(upload.attributes)
     return UploadEntry(key, upload_id, *initiator_and_owner(call, upload), storage_class, upload.updated_at_ms)

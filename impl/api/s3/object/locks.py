@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
 from impl.api.s3 import policy_parameters
-from impl.api.s3.call import Call, xml_response
+from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object import objects
 from impl.api.s3.object.amendments import amended
 from impl.api.s3.wire import lock_headers
@@ -25,7 +25,7 @@ IN_DOCUMENT: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
 """The operations that have the lock in their body. They are admitted and served after `with_document`."""
 
 
-async def get_retention(call: Call) -> Response:
+async def get_retention(call: S3Call) -> Response:
     """GetObjectRetention."""
     lock = await _lock(call)
     if lock.mode is None:
@@ -33,7 +33,7 @@ async def get_retention(call: Call) -> Response:
     return xml_response(retention_of(lock))
 
 
-async def get_legal_hold(call: Call) -> Response:
+async def get_legal_hold(call: S3Call) -> Response:
     """GetObjectLegalHold."""
     lock = await _lock(call)
     if lock.hold is None:
@@ -41,7 +41,7 @@ async def get_legal_hold(call: Call) -> Response:
     return xml_response(LegalHold(lock.hold))
 
 
-async def put(call: Call) -> Response:
+async def put(call: S3Call) -> Response:
     """PutObjectRetention and PutObjectLegalHold: each leaves the other half of the lock as it is."""
     _check_enabled(call)
     wanted = lock_headers.requested(call.headers)
@@ -54,7 +54,7 @@ async def put(call: Call) -> Response:
     return Response(200, await amended(call, wanted, relocked))
 
 
-async def _lock(call: Call) -> ObjectLock:
+async def _lock(call: S3Call) -> ObjectLock:
     _check_enabled(call)
     return lock_of((await objects.requested_version(call)).attributes)
 
@@ -64,7 +64,7 @@ def retention_of(lock: ObjectLock) -> Retention:
     return Retention(lock.mode, moment_of(iso_time(lock.until_ms)) if lock.mode else None)
 
 
-async def with_document(call: Call) -> Call:
+async def with_document(call: S3Call) -> S3Call:
     """The call with the lock in its body as headers, and as condition keys. Raises MalformedXML."""
     call = replace(call, read_ahead=await call.body().read_all(DOCUMENT_BYTES_MAX))
     if "legal-hold" in call.arguments:
@@ -78,12 +78,12 @@ async def with_document(call: Call) -> Call:
     return _with_headers(call, lock_headers.of_retention(lock))
 
 
-def _with_headers(call: Call, headers: dict[str, str]) -> Call:
+def _with_headers(call: S3Call, headers: dict[str, str]) -> S3Call:
     properties = call.properties.with_parameters(policy_parameters.of_headers(headers, honoured=headers))
     return replace(call, headers=call.headers | headers, properties=properties)
 
 
-def check_requested(call: Call, now_ms: int) -> None:
+def check_requested(call: S3Call, now_ms: int) -> None:
     """Raises AccessDenied, InvalidRequest or InvalidArgument unless the lock in the headers may be asked for."""
     lock = lock_headers.requested(call.headers)
     if lock.hold is not None:
@@ -95,6 +95,6 @@ def check_requested(call: Call, now_ms: int) -> None:
         raise InvalidArgument("The retain until date must be in the future!", ArgumentValue=iso_time(lock.until_ms))
 
 
-def _check_enabled(call: Call) -> None:
+def _check_enabled(call: S3Call) -> None:
     if call.found.documents.object_lock is None:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")

@@ -13,7 +13,7 @@ import msgspec
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing, policy_parameters, versions
-from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_response
+from impl.api.s3.call import S3Call, number_argument, once_written, owner_of, write_id_of, xml_response
 from impl.api.s3.object import object_keys, objects, state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PUT_BYTES_MAX, refuse, write_condition
@@ -59,7 +59,7 @@ _ANSWERED: Final = " answered "
 _BEGUN: Final = "x-amz-if-match-initiated-time"
 
 
-async def create(call: Call) -> Response:
+async def create(call: S3Call) -> Response:
     """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
     call.node.check_free_space(call.path)
     attributes = metadata.of_request(call.headers, call.acl)
@@ -93,13 +93,13 @@ async def create(call: Call) -> Response:
     return xml_response(document, headers + about)
 
 
-def initiator_and_owner(call: Call, upload: Head) -> tuple[Owner, Owner]:
+def initiator_and_owner(call: S3Call, upload: Head) -> tuple[Owner, Owner]:
     """The account that began an upload, and the one that will own its object."""
     initiator = call.buckets.account_of(dict(upload.attributes)[_OWNER])
     return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or call.found.owner)
 
 
-async def upload_part(call: Call) -> Response:
+async def upload_part(call: S3Call) -> Response:
     """UploadPart."""
     number = _part_number(call)
     upload = await _upload(call)
@@ -112,7 +112,7 @@ async def upload_part(call: Call) -> Response:
     return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
 
-async def copy_part(call: Call) -> Response:
+async def copy_part(call: S3Call) -> Response:
     """UploadPartCopy."""
     number = _part_number(call)
     upload = await _upload(call)
@@ -123,7 +123,7 @@ async def copy_part(call: Call) -> Response:
     return xml_response(copied, encryption_headers(call, call.data_key))
 
 
-async def _store(call: Call, number: int, body: CheckedBody) -> Stored:
+async def _store(call: S3Call, number: int, body: CheckedBody) -> Stored:
     upload_id = call.arguments["uploadId"]
     await call.buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
     stored = await call.buckets.encryption.store(call.path, body, call.data_key, 0, number)
@@ -146,7 +146,7 @@ async def _store(call: Call, number: int, body: CheckedBody) -> Stored:
     return stored
 
 
-async def _copied(call: Call, algorithm: Algorithm | None) -> CheckedBody:
+async def _copied(call: S3Call, algorithm: Algorithm | None) -> CheckedBody:
     _, source = await objects.source_of(call)
     head = source.head
     span: tuple[int, int] = (0, head.size_bytes)
@@ -167,7 +167,7 @@ async def _copied(call: Call, algorithm: Algorithm | None) -> CheckedBody:
     return objects.reading(source, span, algorithm)
 
 
-async def complete(call: Call) -> Response:
+async def complete(call: S3Call) -> Response:
     """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
     # checksum headers describe the object, not this document
     listed = (await call.read(CompleteMultipartUpload, is_described=False)).parts
@@ -217,7 +217,7 @@ async def complete(call: Call) -> Response:
     return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
 
 
-async def _is_over(call: Call) -> bool:
+async def _is_over(call: S3Call) -> bool:
     try:
         await _upload(call)
     except NoSuchUpload:
@@ -225,7 +225,7 @@ async def _is_over(call: Call) -> bool:
     return False
 
 
-async def _completed_before(call: Call, write_id: str) -> Response:
+async def _completed_before(call: S3Call, write_id: str) -> Response:
     head = await call.head(call.path)
     for applied in head.recent if head is not None else ():
         known, _, answered = applied.write_id.partition(_ANSWERED)
@@ -238,7 +238,7 @@ async def _completed_before(call: Call, write_id: str) -> Response:
     raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
 
-def _completed(call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
+def _completed(call: S3Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
     etag = written.etag or ""
     location = call.request.base_url + call.request.path
     completed = CompleteMultipartUploadResult(
@@ -249,7 +249,7 @@ def _completed(call: Call, written: Made, checksum: Checksum | None, attributes:
     return xml_response(completed, about)
 
 
-async def abort(call: Call) -> Response:
+async def abort(call: S3Call) -> Response:
     """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
     begun = call.headers.get(_BEGUN)
     if begun is not None and conditions.http_date_s(begun) is None:
@@ -266,7 +266,7 @@ async def abort(call: Call) -> Response:
     return Response(204)
 
 
-async def list_parts(call: Call) -> Response:
+async def list_parts(call: S3Call) -> Response:
     """ListParts."""
     upload = await _upload(call)
     await object_keys.check_if_given(call, upload)
@@ -299,7 +299,7 @@ async def list_parts(call: Call) -> Response:
     return xml_response(result, state_headers.of_upload(call, upload.updated_at_ms))
 
 
-async def _upload(call: Call) -> Head:
+async def _upload(call: S3Call) -> Head:
     """The head of the upload's register. Raises NoSuchUpload."""
     upload_id = call.arguments["uploadId"]
     head = None if call.is_upload_missing else await call.buckets.uploads.find(call.found, call.key, upload_id)
@@ -320,7 +320,7 @@ def _checksum_in(answered: str) -> Checksum | None:
     return Checksum(Algorithm(algorithm), value, ChecksumType(checksum_type))
 
 
-def _part_number(call: Call) -> int:
+def _part_number(call: S3Call) -> int:
     if "partNumber" not in call.arguments:
         raise InvalidArgument("This operation needs a partNumber.", ArgumentName="partNumber")
     return number_argument(call, "partNumber", 1, PARTS_MAX)
@@ -331,7 +331,7 @@ def _entry(path: str, head: Head) -> PartEntry:
     return PartEntry(part_number(path), head.updated_at_ms, head.etag or "", head.size_bytes, checksum)
 
 
-def _check_sizes(call: Call, listed: Sequence[CompletePart], sizes: Sequence[int], least_bytes: int) -> None:
+def _check_sizes(call: S3Call, listed: Sequence[CompletePart], sizes: Sequence[int], least_bytes: int) -> None:
     for part, size_bytes in zip(listed[:-1], sizes, strict=False):
         if size_bytes < least_bytes:
             raise EntityTooSmall(

@@ -5,7 +5,7 @@ from typing import Final
 from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing, versions
-from impl.api.s3.call import Call, http_time, xml_response
+from impl.api.s3.call import S3Call, http_time, xml_response
 from impl.api.s3.object import object_keys, objects
 from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.wire import metadata, upload_checksums
@@ -20,7 +20,7 @@ _MOST: Final = "x-amz-max-parts"
 _MARKER: Final = "x-amz-part-number-marker"
 
 
-async def get(call: Call) -> Response:
+async def get(call: S3Call) -> Response:
     """GetObjectAttributes."""
     wanted = _wanted(call)
     most = listing.max_entries(_MOST, call.headers.get(_MOST))
@@ -38,7 +38,7 @@ async def get(call: Call) -> Response:
     return xml_response(attributes, about)
 
 
-def _wanted(call: Call) -> frozenset[str]:
+def _wanted(call: S3Call) -> frozenset[str]:
     names = frozenset(name.strip() for name in call.headers.get(_WANTED, "").split(",")) - {""}
     if not names:
         raise InvalidRequest(
@@ -51,7 +51,7 @@ def _wanted(call: Call) -> frozenset[str]:
     return names
 
 
-def _marker(call: Call) -> int:
+def _marker(call: S3Call) -> int:
     text = call.headers.get(_MARKER, "0")
     if not is_number(text, 0, 2**31 - 1):
         raise InvalidArgument(

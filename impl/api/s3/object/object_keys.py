@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from impl.api.http.exchange import HeaderPairs
-from impl.api.s3.call import Call, write_id_of
+from impl.api.s3.call import S3Call, write_id_of
 from impl.api.s3.wire import sse
 from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
@@ -18,7 +18,7 @@ from impl.services.rules.bucket import EncryptionRule
 from impl.summary import CHECKSUM_START
 
 
-async def for_write(call: Call) -> Call:
+async def for_write(call: S3Call) -> S3Call:
     """The call, with a new data key if what it writes is to be encrypted."""
     rule = call.found.documents.encryption
     if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
@@ -30,7 +30,7 @@ async def for_write(call: Call) -> Call:
     return replace(call, data_key=await call.buckets.encryption.new_key(method, _customer_key(call, sse.CUSTOMER)))
 
 
-async def for_part(call: Call, upload: Head) -> Call:
+async def for_part(call: S3Call, upload: Head) -> S3Call:
     """The call, with the data key of its upload."""
     if not call.headers.keys().isdisjoint(sse.MANAGED):
         envelope = envelope_of(upload.attributes)
@@ -41,13 +41,13 @@ async def for_part(call: Call, upload: Head) -> Call:
         raise InvalidRequest("The provided encryption parameters did not match the ones used originally.") from None
 
 
-async def check_if_given(call: Call, upload: Head) -> None:
+async def check_if_given(call: S3Call, upload: Head) -> None:
     """For operations on an upload that need no key: encryption headers must still agree with the upload."""
     if not call.headers.keys().isdisjoint(sse.OF_WRITES):
         await for_part(call, upload)
 
 
-async def of(call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
+async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
     """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
     envelope, customer_key = envelope_of(head.attributes), _customer_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
@@ -55,7 +55,7 @@ async def of(call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> D
     return None if envelope is None else await call.buckets.encryption.open(envelope, customer_key)
 
 
-async def enveloped(call: Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
+async def enveloped(call: S3Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
     """A body and its attributes as the head of an encrypted version has them."""
     private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
     envelope = replace(key.envelope, private=key.hidden(private))
@@ -64,7 +64,7 @@ async def enveloped(call: Call, key: DataKey, stored: Stored, attributes: Attrib
     return replace(stored, etag=key.etag(stored.etag)), (*public, *sealed)
 
 
-async def completed(call: Call, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
+async def completed(call: S3Call, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
     """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
     if (envelope := envelope_of(attributes)) is None:
         return attributes
@@ -72,7 +72,7 @@ async def completed(call: Call, attributes: Attributes, parts: Iterable[tuple[in
     return (*others, *await call.buckets.encryption.attributes(envelope, parts))
 
 
-def _customer_key(call: Call, names: tuple[str, ...]) -> bytes | None:
+def _customer_key(call: S3Call, names: tuple[str, ...]) -> bytes | None:
     key = sse.customer_key(call.headers, names)
     if key is not None and not (call.request.is_tls or call.backend.settings.customer_keys_without_tls):
         raise InvalidArgument(
@@ -88,18 +88,18 @@ def revealed(head: Head, key: DataKey | None) -> Head:
     return head if key is None else replace(head, attributes=(*head.attributes, *key.private()))
 
 
-def encryption_headers(call: Call, key: DataKey | None) -> HeaderPairs:
+def encryption_headers(call: S3Call, key: DataKey | None) -> HeaderPairs:
     """What an answer says about the encryption of the object with this key."""
     return () if key is None else sse.response_headers(key.envelope.method, call.headers)
 
 
-def headers_of_envelope(call: Call, attributes: Attributes) -> HeaderPairs:
+def headers_of_envelope(call: S3Call, attributes: Attributes) -> HeaderPairs:
     """The same for an object whose envelope was not opened."""
     envelope = envelope_of(attributes)
     return () if envelope is None else sse.response_headers(envelope.method, call.headers)
 
 
-def covering_encryption(call: Call, write_id: str | None) -> str | None:
+def covering_encryption(call: S3Call, write_id: str | None) -> str | None:
     """The write id, such that a request for another key or mode is no retry of this one."""
     requested = [call.headers.get(name) for name in sse.OF_WRITES]
     return write_id_of(write_id, requested) if write_id is not None and any(requested) else write_id

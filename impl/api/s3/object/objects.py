@@ -4,13 +4,13 @@ from typing import Final
 
 import msgspec
 
-from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.access.authorizer import NEW_OBJECT
+from impl.access.names import action_on
 from impl.api.http import conditions
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import policy_parameters, versions
-from impl.api.s3.call import Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
+from impl.api.s3.call import S3Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
 from impl.api.s3.object import object_keys, state_headers
 from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
 from impl.api.s3.wire import lock_headers, metadata, sse, upload_checksums
@@ -47,14 +47,14 @@ _OVERRIDES: Final = {
 }
 _NOT_COPIED: Final = frozenset({"x-amz-storage-class", "x-amz-website-redirect-location"})
 """Headers that a copy takes from its own request, never from its source, even if it copies the metadata."""
-Span = tuple[int, int]
+ByteRange = tuple[int, int]
 _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
 
 
 # -- writes
 
 
-async def put(call: Call) -> Response:
+async def put(call: S3Call) -> Response:
     """PutObject."""
     body = call.body(Algorithm.CRC64NVME)
     body.check_size(PUT_BYTES_MAX)
@@ -70,7 +70,7 @@ async def put(call: Call) -> Response:
     return Response(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
 
-async def store(call: Call, body: CheckedBody) -> Stored:
+async def store(call: S3Call, body: CheckedBody) -> Stored:
     """Store a body, as parts or inline in the head to come, with its MD5 as etag.
 
     With versioning, bodies are never inline: a head holds all versions of an object, for a long time.
@@ -86,7 +86,7 @@ async def store(call: Call, body: CheckedBody) -> Stored:
 
 
 async def write(
-    call: Call,
+    call: S3Call,
     stored: Stored,
     content_type: str,
     attributes: Attributes,
@@ -125,7 +125,7 @@ async def write(
 # -- reads
 
 
-async def get(call: Call) -> Response:
+async def get(call: S3Call) -> Response:
     """GetObject and HeadObject."""
     head = await requested_version(call)
     headers = call.headers
@@ -133,7 +133,7 @@ async def get(call: Call) -> Response:
     about += versions.headers_of_head(call.found, head)
     if (key := await object_keys.of(call, head)) is not None:
         head, about = revealed(head, key), about + encryption_headers(call, key)
-    verdict = conditions.read_verdict(
+    verdict = conditions.evaluate_read(
         head,
         headers.get("if-match"),
         headers.get("if-none-match"),
@@ -176,7 +176,7 @@ async def get(call: Call) -> Response:
     return await _content(call, head, key, (*about, *content_headers.items()), span)
 
 
-async def requested_version(call: Call) -> Head:
+async def requested_version(call: S3Call) -> Head:
     """The object of a request, in its current version or the one named.
 
     Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
@@ -185,7 +185,9 @@ async def requested_version(call: Call) -> Head:
     return versions.named(call.found, call.key, await call.head(call.path), version)
 
 
-async def _content(call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None) -> Response:
+async def _content(
+    call: S3Call, head: Head, key: DataKey | None, about: HeaderPairs, span: ByteRange | None
+) -> Response:
     start, end = span or (0, head.size_bytes)
     status = 200 if span is None else 206
     if call.request.method == "HEAD" or end == start:
@@ -199,7 +201,7 @@ async def _content(call: Call, head: Head, key: DataKey | None, about: HeaderPai
 # -- copies
 
 
-async def source_of(call: Call) -> tuple[CopySource, Content]:
+async def source_of(call: S3Call) -> tuple[CopySource, Content]:
     """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
     source = copy_source(call.headers["x-amz-copy-source"])
     version = None if source.version_id is None else versions.read(source.version_id)
@@ -213,13 +215,13 @@ async def source_of(call: Call) -> tuple[CopySource, Content]:
         ) from None
     prefix = "x-amz-copy-source-if-"
     values = [call.headers.get(prefix + name) for name in ("match", "none-match", "modified-since", "unmodified-since")]
-    if conditions.read_verdict(head, *values) != "serve":
+    if conditions.evaluate_read(head, *values) != "serve":
         raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
     key = await object_keys.of(call, head, sse.SOURCE)
     return source, Content(call.node, path, revealed(head, key), key)
 
 
-async def copy(call: Call) -> Response:
+async def copy(call: S3Call) -> Response:
     """CopyObject."""
     directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
     if directive not in ("COPY", "REPLACE"):
@@ -270,7 +272,7 @@ async def copy(call: Call) -> Response:
     )
 
 
-async def _stored_copy(call: Call, source: Content) -> tuple[Stored, Checksum | None]:
+async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:
     """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
 
     With an archive, parts are never shared: they may have been evicted, and the copy has no record of where they
@@ -294,15 +296,15 @@ async def _stored_copy(call: Call, source: Content) -> tuple[Stored, Checksum | 
     return await store(call, body), body.checksum
 
 
-def reading(content: Content, span: Span, algorithm: Algorithm | None) -> CheckedBody:
+def reading(content: Content, span: ByteRange, algorithm: Algorithm | None) -> CheckedBody:
     """An object's bytes as a body that can be stored elsewhere."""
-    return CheckedBody(Pieces(content, span), _UNSIGNED, {}, Declared(), algorithm)
+    return CheckedBody(ObjectBody(content, span), _UNSIGNED, {}, Declared(), algorithm)
 
 
-class Pieces:
+class ObjectBody:
     """The bytes of an object, with the interface of a request body."""
 
-    def __init__(self, content: Content, span: Span) -> None:
+    def __init__(self, content: Content, span: ByteRange) -> None:
         self.size_bytes: int | None = span[1] - span[0]
         self._pieces = content.pieces(*span)
 
@@ -313,12 +315,12 @@ class Pieces:
         return b""
 
 
-def _may_read_tags(call: Call) -> bool:
+def _may_read_tags(call: S3Call) -> bool:
     version_id = call.arguments.get("versionId")
     return call.may(action_on("s3:GetObjectTagging", version_id), call.key, version_id)
 
 
-def _check_may_copy_tags(call: Call, source: CopySource, head: Head) -> None:
+def _check_may_copy_tags(call: S3Call, source: CopySource, head: Head) -> None:
     """Raises AccessDenied unless the requester may read the tags of the source and tag the copy."""
     assert call.authorizer is not None and call.source is not None
     action = action_on("s3:GetObjectTagging", source.version_id)
@@ -328,7 +330,7 @@ def _check_may_copy_tags(call: Call, source: CopySource, head: Head) -> None:
         call.authorizer.require(action, call.key, stored=NEW_OBJECT)
 
 
-def write_condition(call: Call) -> Condition:
+def write_condition(call: S3Call) -> Condition:
     """The precondition of a write. Raises InvalidArgument, and NotImplementedByS3 for conditions that S3 lacks."""
     if_none_match = call.headers.get("if-none-match")
     if if_none_match is not None and if_none_match.strip() != "*":
@@ -345,7 +347,7 @@ def refuse(key: str, condition: Condition, written: Written) -> None:
     raise PreconditionFailed(Condition=refusal_of_condition(condition))
 
 
-def _range(header: str, head: Head) -> Span | None:
+def _range(header: str, head: Head) -> ByteRange | None:
     span = conditions.byte_range(header, head.size_bytes)
     if span == "unsatisfiable":
         raise InvalidRange(
@@ -356,7 +358,7 @@ def _range(header: str, head: Head) -> Span | None:
     return span
 
 
-def _part(call: Call, head: Head) -> tuple[Span | None, int]:
+def _part(call: S3Call, head: Head) -> tuple[ByteRange | None, int]:
     """The byte range of the requested part, and the number of parts that were uploaded (0: not in parts)."""
     if "partNumber" not in call.arguments:
         return None, 0
@@ -371,7 +373,7 @@ def _part(call: Call, head: Head) -> tuple[Span | None, int]:
     return ((start, end) if end > start else None), len(sizes)
 
 
-def _checksum_of_part(call: Call, head: Head) -> HeaderPairs:
+def _checksum_of_part(call: S3Call, head: Head) -> HeaderPairs:
     if call.headers.get("x-amz-checksum-mode", "").upper() != "ENABLED":
         return ()
     return metadata.of_checksum(upload_checksums.parts_in(head.attributes).get(int(call.arguments["partNumber"])))

@@ -5,7 +5,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
-from impl.api.s3.call import Call, xml_response
+from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object import object_keys, objects
 from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.wire import metadata
@@ -19,7 +19,7 @@ _NO_CONTENT: Final = 204
 _SEE_OTHER: Final = 303
 
 
-async def post(call: Call) -> Response:
+async def post(call: S3Call) -> Response:
     """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
     body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
     attributes = metadata.of_request(call.headers, call.acl)
@@ -31,7 +31,7 @@ async def post(call: Call) -> Response:
     return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
-def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
+def _answer(call: S3Call, etag: str, about: HeaderPairs) -> Response:
     assert call.form is not None
     fields = call.form.form.fields
     quoted = ("ETag", f'"{etag}"')
@@ -45,14 +45,14 @@ def _answer(call: Call, etag: str, about: HeaderPairs) -> Response:
     return xml_response(PostResponse(location, call.bucket, call.key, etag), headers, status)
 
 
-def _path(call: Call) -> str:
+def _path(call: S3Call) -> str:
     """The URL path of the new object on the requested host, which may be the bucket's own."""
     encoded = quote(call.key, safe="/~")
     start = call.request.path.rstrip("/")
     return f"{start}/{encoded}"
 
 
-def _redirect(call: Call, url: str, etag: str) -> str:
+def _redirect(call: S3Call, url: str, etag: str) -> str:
     """The redirect URL, with the uploaded object in its query; "" if the form has no valid one, as in S3."""
     try:
         parts = urlsplit(url)

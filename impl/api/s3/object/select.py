@@ -12,20 +12,20 @@ from typing import Final
 from zlib import crc32
 
 from impl.api.http.exchange import Response
-from impl.api.s3.call import Call
+from impl.api.s3.call import S3Call
 from impl.api.s3.object import object_keys, objects
 from impl.errors import JobLimitExceeded
 from impl.s3_errors import InvalidQuery, NotImplementedByS3
 from impl.services.encryption.streams import Content
 from impl.services.select.job import run_in_worker
-from impl.services.select.query import Ending, Job, SelectObjectContentRequest
+from impl.services.select.query import Ending, SelectJob, SelectObjectContentRequest
 
 EVENT_BYTES: Final = 256 * 1024
 _STRING: Final = 7
 """The type of a header's value in an event."""
 
 
-async def select(call: Call) -> Response:
+async def select(call: S3Call) -> Response:
     """The answer begins when the query has ended, so every error has its own status."""
     head = await objects.requested_version(call)  # first: its ACL may deny the request
     request = await call.read(SelectObjectContentRequest)
@@ -34,7 +34,9 @@ async def select(call: Call) -> Response:
             raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
     content = Content(call.node, call.path, head, await object_keys.of(call, head))
     try:
-        ending, records = await call.backend.workers.run(partial(run_in_worker, Job(request, head.size_bytes)), content)
+        ending, records = await call.backend.workers.run(
+            partial(run_in_worker, SelectJob(request, head.size_bytes)), content
+        )
     except JobLimitExceeded as error:
         raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
     events = b"".join(_events(request, ending, records))

@@ -3,7 +3,7 @@
 from urllib.parse import quote
 
 from impl.api.http.exchange import HeaderPairs
-from impl.api.s3.call import Call, http_time
+from impl.api.s3.call import S3Call, http_time
 from impl.api.s3.wire import lock_headers
 from impl.model import Attributes, Head
 from impl.protocol.retention import lock_of
@@ -13,7 +13,7 @@ from impl.services.rules.lifecycle import Schedule
 from impl.services.rules.replication import STATUS
 
 
-def of_read(call: Call, version: Head) -> dict[str, str]:
+def of_read(call: S3Call, version: Head) -> dict[str, str]:
     """For GetObject and HeadObject."""
     rules = call.found.documents
     headers = _of_lock(call, version) if rules.object_lock else {}
@@ -28,7 +28,7 @@ def of_read(call: Call, version: Head) -> dict[str, str]:
     return headers
 
 
-def of_write(call: Call, size_bytes: int, attributes: Attributes) -> HeaderPairs:
+def of_write(call: S3Call, size_bytes: int, attributes: Attributes) -> HeaderPairs:
     """For a version that was just written."""
     if (lifecycle := call.found.documents.lifecycle) is None:
         return ()
@@ -36,7 +36,7 @@ def of_write(call: Call, size_bytes: int, attributes: Attributes) -> HeaderPairs
     return _of_expiration(Schedule(lifecycle.rule), subject, call.node.quorum_time().latest_ms)
 
 
-def of_upload(call: Call, begun_ms: int) -> HeaderPairs:
+def of_upload(call: S3Call, begun_ms: int) -> HeaderPairs:
     """For an upload that is not complete."""
     lifecycle = call.found.documents.lifecycle
     if lifecycle is None or (step := Schedule(lifecycle.rule).abort(call.key, begun_ms)) is None:
@@ -50,7 +50,7 @@ def _of_expiration(schedule: Schedule, subject: Subject, written_ms: int) -> Hea
     return (("x-amz-expiration", f'expiry-date="{http_time(step.due_ms)}", rule-id="{quote(step.rule)}"'),)
 
 
-def _of_lock(call: Call, version: Head) -> dict[str, str]:
+def _of_lock(call: S3Call, version: Head) -> dict[str, str]:
     """Each half of the lock is shown only to those who may read it."""
     lock = lock_of(version.attributes)
     headers = lock_headers.of_retention(lock) if call.may("s3:GetObjectRetention", call.key) else {}

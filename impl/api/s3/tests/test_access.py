@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.access.actions import ON_BUCKETS, ON_OBJECTS, action_on
+from impl.access.names import ON_BUCKETS, ON_OBJECTS, action_on
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.operations import OPERATIONS, S3Operation
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, Reply, run
+from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.tests.double import NodeDouble
 
 AT_ONCE = 50
@@ -23,9 +23,9 @@ class Slow(NodeDouble):
 
 @pytest.mark.parametrize("path", [BUCKET, f"{BUCKET}/k"])
 def test_changes_at_the_same_time_are_all_made(path: str) -> None:
-    async def story(first: Face) -> None:
+    async def story(first: S3Rig) -> None:
         await first.request("PUT", f"{BUCKET}/k", body=b"x")
-        nodes = (first, Face(first.node), Face(first.node))
+        nodes = (first, S3Rig(first.node), S3Rig(first.node))
 
         def change(number: int) -> "asyncio.Task[Reply]":
             query, body = ("policy", POLICY % number) if path == BUCKET and number % 2 else ("tagging", TAGS % number)

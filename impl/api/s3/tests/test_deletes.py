@@ -7,7 +7,7 @@ from itertools import product
 
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, Reply, run
+from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.tests.double import NOW_MS, NodeDouble, Written
 from impl.model import NULL_VERSION
 from impl.protocol.change import Condition
@@ -16,7 +16,7 @@ KEY = f"{BUCKET}/k"
 ETAG = hashlib.md5(b"body").hexdigest()
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 FOUND = ("object", "never written", "deleted")
-Delete = Callable[[Face, str | None, int | None, int | None], Awaitable[Reply]]
+Delete = Callable[[S3Rig, str | None, int | None, int | None], Awaitable[Reply]]
 CONDITIONS = tuple(product((None, "*", ETAG, "0" * 32), (None, 4, 5), (None, NOW_MS // 1000, NOW_MS // 1000 + 1)))
 
 
@@ -28,7 +28,7 @@ def expected(found: str, etag: str | None, size_bytes: int | None, modified_at_s
     return None if holds else "PreconditionFailed"
 
 
-async def delete_one(face: Face, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
+async def delete_one(face: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
     headers = {"amz-sdk-invocation-id": "one"}
     if etag is not None:
         headers["if-match"] = etag if etag == "*" else f'"{etag}"'
@@ -39,7 +39,7 @@ async def delete_one(face: Face, etag: str | None, size_bytes: int | None, modif
     return await face.request("DELETE", KEY, headers=headers)
 
 
-async def delete_in_a_batch(face: Face, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
+async def delete_in_a_batch(face: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
     members = {"Key": "k", "ETag": etag, "Size": size_bytes}
     members["LastModifiedTime"] = None if modified_at_s is None else formatdate(modified_at_s, usegmt=True)
     elements = "".join(f"<{name}>{value}</{name}>" for name, value in members.items() if value is not None)
@@ -53,7 +53,7 @@ async def delete_in_a_batch(face: Face, etag: str | None, size_bytes: int | None
 @pytest.mark.parametrize("versioned", [False, True], ids=["plain", "versioned"])
 @pytest.mark.parametrize("delete", [delete_one, delete_in_a_batch])
 def test_a_delete_is_done_if_and_only_if_all_its_conditions_hold(delete: Delete, versioned: bool, found: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         if versioned:
             await face.request("PUT", BUCKET, "versioning", VERSIONING)
         for conditions in CONDITIONS:
@@ -96,7 +96,7 @@ def test_each_member_of_a_batch_has_its_own_outcome() -> None:
     document = "".join(f"<Object><Key>{key}</Key></Object>" for key in members)
     document = document.replace("<Key>absent</Key>", "<Key>absent</Key><ETag>e</ETag>")
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         response = await face.request("POST", BUCKET, "delete", f"<Delete>{document}</Delete>".encode())
         assert response.status == 200
         for key, code in members.items():
@@ -108,7 +108,7 @@ def test_each_member_of_a_batch_has_its_own_outcome() -> None:
 
 @pytest.mark.parametrize("name", ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"])
 def test_a_delete_of_a_version_takes_no_condition(name: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("PUT", KEY, body=b"body")
         value = formatdate(0, usegmt=True) if name.endswith("time") else "1"
         assert (await face.request("DELETE", KEY, "versionId=null", headers={name: value})).error == "NotImplemented"
@@ -122,7 +122,7 @@ def test_a_delete_of_a_version_takes_no_condition(name: str) -> None:
     [("x-amz-if-match-size", "-1"), ("x-amz-if-match-last-modified-time", "soon"), ("if-none-match", "*")],
 )
 def test_a_condition_that_cannot_be_kept_is_refused(name: str, value: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         assert (await face.request("DELETE", KEY, headers={name: value})).status in (400, 501)
 
     run(story)

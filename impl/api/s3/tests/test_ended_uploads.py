@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import Listing, NodeDouble, Written
 from impl.model import SYSTEM_START, UPLOADS_START, Stored
 from impl.services.objects import uploads as upload_registers
@@ -54,13 +54,13 @@ class Listed(NodeDouble):
         return await super().list(prefix, limit, after, include_deleted, with_older)
 
 
-def left(face: Face) -> list[str]:
+def left(face: S3Rig) -> list[str]:
     """The registers of uploads and parts that still exist."""
     starts = (f"{SYSTEM_START}u/", f"{SYSTEM_START}p/")
     return [path for path, head in face.node.heads.items() if path.startswith(starts) and not head.deleted]
 
 
-async def begin(face: Face) -> str:
+async def begin(face: S3Rig) -> str:
     return f"uploadId={(await face.request('POST', KEY, 'uploads')).text('UploadId')}"
 
 
@@ -68,7 +68,7 @@ async def begin(face: Face) -> str:
 def test_a_part_whose_upload_ended_while_it_arrived_is_refused_and_forgotten(end: str) -> None:
     node = Slow()
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         query = await begin(face)
         etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
 
@@ -90,7 +90,7 @@ def test_a_part_whose_upload_ended_while_it_arrived_is_refused_and_forgotten(end
 
 
 def test_a_buckets_uploads_and_their_parts_go_with_it() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for number in (1, 2):
             assert (await face.request("PUT", KEY, f"partNumber={number}&{await begin(face)}", b"x")).status == 200
         assert len(left(face)) == 4
@@ -103,7 +103,7 @@ def test_a_buckets_uploads_and_their_parts_go_with_it() -> None:
 COMPLETE = "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>"
 
 
-async def end_somehow(face: Face, end: str, query: str, etag: str) -> None:
+async def end_somehow(face: S3Rig, end: str, query: str, etag: str) -> None:
     if end == "complete":
         await face.request("POST", KEY, query, COMPLETE.format(etag).encode())
     else:
@@ -118,7 +118,7 @@ def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_cli
     """The node dies before the upload is deleted, between that and its parts, in the midst of them, or not at all."""
     node = Mortal()
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         query = await begin(face)
         for number in (1, 2, 3):
             etag = (await face.request("PUT", KEY, f"partNumber={number}&{query}", b"x")).headers["etag"]
@@ -138,7 +138,7 @@ def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_cli
 
 
 def test_an_upload_that_goes_on_is_left_alone() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         query = await begin(face)
         etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
         await face.services.buckets.uploads.end_leftovers()
@@ -153,7 +153,7 @@ def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_g
     monkeypatch.setattr(upload_registers, "_PAGE", 1)
     node = Listed()
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for _ in range(2):
             await begin(face)
         old = left(face)
@@ -180,7 +180,7 @@ def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_g
 def test_a_retry_of_a_complete_succeeds_though_the_first_attempt_ends_while_it_lists_the_parts() -> None:
     node = Listed()
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         query = await begin(face)
         etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
         complete = partial(face.request, "POST", KEY, query, COMPLETE.format(etag).encode())

@@ -4,7 +4,7 @@ from email.utils import formatdate
 
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
 from impl.api.tests.double import NOW_MS
 from impl.model import INLINE_BODY_BYTES_MAX, PartRef, Stored
@@ -14,7 +14,7 @@ KEY = f"{BUCKET}/k"
 
 
 def test_an_upload_is_aborted_only_if_it_was_begun_when_the_client_thinks() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         upload = (await face.request("POST", KEY, "uploads")).text("UploadId")
         query = f"uploadId={upload}"
 
@@ -33,7 +33,7 @@ def test_an_upload_is_aborted_only_if_it_was_begun_when_the_client_thinks() -> N
 
 
 def test_a_copy_has_the_requested_checksum() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("PUT", KEY, body=b"123456789")
         headers = {"x-amz-copy-source": "the-bucket/k", "x-amz-checksum-algorithm": "CRC32"}
         copied = await face.request("PUT", f"{BUCKET}/copy", headers=headers)
@@ -49,7 +49,7 @@ def test_a_copy_has_the_requested_checksum() -> None:
 def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied: str) -> None:
     """Neither the native API nor an import from an archive makes one."""
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         stored = Stored(bytes(size_bytes), (), size_bytes, "an-etag")
         if size_bytes > INLINE_BODY_BYTES_MAX:
             stored = Stored(None, (PartRef("0" * 64, size_bytes),), size_bytes, "an-etag")
@@ -65,7 +65,7 @@ def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied
 
 
 def test_a_copy_has_storage_class_and_redirect_from_its_own_request() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         sent = {"x-amz-storage-class": "STANDARD_IA", "x-amz-website-redirect-location": "/a", "x-amz-meta-m": "1"}
         await face.request("PUT", KEY, body=b"x", headers=sent)
         source = {"x-amz-copy-source": "the-bucket/k"}
@@ -78,7 +78,7 @@ def test_a_copy_has_storage_class_and_redirect_from_its_own_request() -> None:
 
 
 def test_buckets_of_another_region_are_none() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         assert (await face.request("GET", "/", "bucket-region=us-east-1")).text("Name") == "the-bucket"
         assert (await face.request("GET", "/", "bucket-region=eu-west-1")).text("Name") is None
 

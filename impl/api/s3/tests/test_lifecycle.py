@@ -6,7 +6,7 @@ import pytest
 
 from impl import metrics
 from impl.api.s3.tests.botocore_rig import serialised
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
 from impl.errors import NoQuorum
 from impl.services.jobs import lifecycle
@@ -19,18 +19,18 @@ DAILY = {"Expiration": {"Days": 1}}
 A, B = {"Key": "a", "Value": "1 +"}, {"Key": "b", "Value": ""}
 
 
-async def configure(face: Face, *rules: dict[str, Any]) -> str | None:
+async def configure(face: S3Rig, *rules: dict[str, Any]) -> str | None:
     document = {"Rules": [{"Status": "Enabled", **rule} for rule in rules]}
     body = serialised("PutBucketLifecycleConfiguration", Bucket="b", LifecycleConfiguration=document)
     return (await face.request("PUT", BUCKET, "lifecycle", body)).error
 
 
-async def keep_versions(face: Face) -> None:
+async def keep_versions(face: S3Rig) -> None:
     body = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
     await face.request("PUT", BUCKET, "versioning", body)
 
 
-async def left_on(face: Face, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
+async def left_on(face: S3Rig, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
     """The versions of each key after a pass at the beginning of this day."""
     face.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
     await lifecycle.Lifecycle(face.services.buckets).run_pass()
@@ -40,7 +40,7 @@ async def left_on(face: Face, day: int, early_ms: int = 0) -> dict[str, tuple[in
 
 @pytest.mark.parametrize("when", [{"Days": 2}, {"Date": "2023-11-17T00:00:00Z"}], ids=str)
 def test_an_object_expires_at_the_midnight_that_its_header_names(when: dict[str, Any]) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await configure(face, {"Expiration": {"Days": 9}}, {"ID": "the first", "Expiration": when})
         for method in ("PUT", "HEAD"):
             header = (await face.request(method, f"{BUCKET}/k")).headers["x-amz-expiration"]
@@ -66,7 +66,7 @@ def test_an_object_expires_at_the_midnight_that_its_header_names(when: dict[str,
     ids=str,
 )
 def test_a_rule_removes_only_what_its_filter_selects(rule: dict[str, Any], left: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await configure(face, DAILY | rule, {"Prefix": "z", **DAILY})
         for key, tags in (("x", "a=2"), ("xx", "a=1%20%2B"), ("yyy", "b=&a=1%20%2B")):
             await face.request("PUT", f"{BUCKET}/{key}", "", key.encode(), {"x-amz-tagging": tags})
@@ -76,7 +76,7 @@ def test_a_rule_removes_only_what_its_filter_selects(rule: dict[str, Any], left:
 
 
 def test_an_expired_version_gets_a_marker_then_goes_and_then_the_marker_does() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await keep_versions(face)
         await configure(face, DAILY, {"NoncurrentVersionExpiration": {"NoncurrentDays": 3}})
         await face.request("PUT", f"{BUCKET}/k")
@@ -87,7 +87,7 @@ def test_an_expired_version_gets_a_marker_then_goes_and_then_the_marker_does() -
 
 
 def test_the_newest_noncurrent_versions_stay_and_so_do_locked_ones_until_their_date() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("DELETE", BUCKET)
         await face.request("PUT", BUCKET, headers={"x-amz-bucket-object-lock-enabled": "true"})
         older = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}
@@ -104,7 +104,7 @@ def test_the_newest_noncurrent_versions_stay_and_so_do_locked_ones_until_their_d
 
 
 def test_an_old_upload_is_aborted_with_its_parts() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await configure(face, {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}})
         upload = f"uploadId={(await face.request('POST', f'{BUCKET}/k', 'uploads')).text('UploadId')}"
         await face.request("PUT", f"{BUCKET}/k", f"{upload}&partNumber=1", b"x")
@@ -132,7 +132,7 @@ class Interrupted(NodeDouble):
 
 @pytest.mark.parametrize("change", [("PUT", f"{BUCKET}/k"), ("DELETE", BUCKET, "lifecycle")], ids=["object", "rules"])
 def test_what_changes_after_it_was_listed_is_judged_again(change: Any) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await configure(face, DAILY)
         await face.request("PUT", f"{BUCKET}/k")
         node.meanwhile = lambda _: face.request(*change)
@@ -150,7 +150,7 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         if len(pages) == 3:
             raise NoQuorum("gone")
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await configure(face, DAILY)
         for key in "abcd":
             await face.request("PUT", f"{BUCKET}/{key}")
@@ -180,7 +180,7 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
     ],
 )
 def test_rules_that_cannot_be_carried_out_are_refused(rules: list[dict[str, Any]], code: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         assert await configure(face, *rules) == code
 
     run(story)

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.s3.listing import (
-    Nested,
-    Page,
+    NestedPage,
+    SourcePage,
     decode_token,
     encode_token,
     is_url_encoded,
@@ -47,7 +47,7 @@ class FakeSource(Generic[T]):
         self.calls = 0
         self.items_read = 0
 
-    async def __call__(self, prefix: str, after: str | None, limit: int) -> Page[T]:
+    async def __call__(self, prefix: str, after: str | None, limit: int) -> SourcePage[T]:
         assert 1 <= limit <= 1001
         assert len((after or "").encode()) <= 1027
         start = (after or "").encode()
@@ -57,7 +57,7 @@ class FakeSource(Generic[T]):
         self.items_read += len(seen)
         has_more = len(seen) < len(found) or (self._hopeful and bool(seen))
         items = [row for row in seen if row[0] not in self._hidden]
-        return Page(items, seen[-1][0] if has_more else None)
+        return SourcePage(items, seen[-1][0] if has_more else None)
 
 
 def run(job: Coroutine[Any, Any, T]) -> T:
@@ -155,7 +155,7 @@ def nested_model(
 
 
 def all_nested_pages(
-    page_of: Callable[[str | None, str | None], Nested[int]], items_max: int
+    page_of: Callable[[str | None, str | None], NestedPage[int]], items_max: int
 ) -> list[tuple[bool, str, str | None]]:
     found: list[tuple[bool, str, str | None]] = []
     key_marker, id_marker = None, None
@@ -179,7 +179,7 @@ def test_all_pages_of_versions_together_equal_a_sorted_list(
 ) -> None:
     source = FakeSource({key: [(name, 0) for name in names] for key, names in nested.items()}, rows_max=rows_max)
 
-    def page_of(key_marker: str | None, id_marker: str | None) -> Nested[int]:
+    def page_of(key_marker: str | None, id_marker: str | None) -> NestedPage[int]:
         return run(
             list_versions(
                 source,
@@ -201,7 +201,7 @@ def test_all_pages_of_uploads_together_equal_a_sorted_list(
     nested = {key: sorted(names) for key, names in nested.items()}
     source = FakeSource({key: [(name, 0) for name in names] for key, names in nested.items()})
 
-    def page_of(key_marker: str | None, id_marker: str | None) -> Nested[int]:
+    def page_of(key_marker: str | None, id_marker: str | None) -> NestedPage[int]:
         return run(
             list_uploads(
                 source,

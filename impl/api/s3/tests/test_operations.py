@@ -15,7 +15,7 @@ from impl.api.s3.call import query_arguments
 from impl.api.s3.input_policy import EVERYWHERE
 from impl.api.s3.operations import OPERATIONS, SUB_RESOURCES, S3Operation, operation_of
 from impl.api.s3.tests.botocore_rig import MODEL, serialised
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire import sse
 from impl.api.s3.wire.names import target
 from impl.s3_errors import S3Error
@@ -147,7 +147,7 @@ def request_with(row: S3Operation, name: str, value: str = "x") -> dict[str, Any
 
 
 def test_a_wish_that_is_not_granted_fails_the_request_and_changes_nothing() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("PUT", f"{BUCKET}/k", body=b"kept")
         before = dict(face.node.heads)
         unknown = [(row, "x-amz-new-in-2031") for row in OPERATIONS if row.name not in NOT_AWS]
@@ -199,7 +199,7 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
         ),
     ]  # fmt: skip
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("PUT", f"{BUCKET}/k", body=b"kept")
         before = dict(face.node.heads)
         sent = set()
@@ -216,7 +216,7 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
 
 
 def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for row, name in REFUSED:
             if name.endswith("/*"):
                 shape = MODEL.operation_model(row.name).input_shape
@@ -231,7 +231,7 @@ def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error()
 
 @pytest.mark.parametrize("name", ["if-match", "if-none-match", "if-unmodified-since", "content-range"])
 def test_a_write_does_not_happen_if_it_does_not_know_its_condition(name: str) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         before = dict(face.node.heads)
         assert (await face.request("PUT", BUCKET, "policy", b"{}", {name: "x"})).error == "NotImplemented"
         if name in ("if-unmodified-since", "content-range"):
@@ -242,7 +242,7 @@ def test_a_write_does_not_happen_if_it_does_not_know_its_condition(name: str) ->
 
 
 def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         query = "X-Amz-Meta-Colour=gr%C3%BCn&x-amz-acl=public-read&x-amz-checksum-crc32=AAAAAA%3D%3D&x-id=PutObject"
         assert (await face.request("PUT", f"{BUCKET}/k", query, b"body")).status == 200
         kept = dict(face.node.heads["the-bucket/k"].attributes)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from impl.api.s3.api import OTHERS
 from impl.api.s3.remote import S3Remote
-from impl.api.s3.tests.face import BUCKET, Face
+from impl.api.s3.tests.rig import BUCKET, S3Rig
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import TargetUnavailable
@@ -31,7 +31,7 @@ class Sites:
     """Two clusters, and the courier between them, which keeps what it has `sent`."""
 
     def __init__(self) -> None:
-        self.near, self.far = Face(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), Face()
+        self.near, self.far = S3Rig(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), S3Rig()
         self.sent: list[tuple[str, str, str, bytes, Mapping[str, str]]] = []
         self.loses_reply = False
 

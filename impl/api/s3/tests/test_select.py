@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.services.select.execution import run
-from impl.services.select.query import Job, SelectObjectContentRequest
+from impl.services.select.query import SelectJob, SelectObjectContentRequest
 
 CSV = b'# staff\nName,age,since\nAnn,31,2020-03-01T\n"Bob, Jr.",9,2024-01-05T10:00Z\r\nCy_,,2019-01-01T\n'
 NESTED = b'{"rules": [{"id": 1, "on": true}, {"id": null}, {"x": {"y": [5, 6]}}]}\n{\n"rules": []}'
@@ -24,7 +24,7 @@ def select(sql: str, body: bytes, read_as: dict[str, Any], **more: Any) -> str:
     """The result, in the format of the input; or the fault."""
     fields = {"Expression": sql, "ExpressionType": "SQL", "InputSerialization": read_as}
     fields["OutputSerialization"] = {"CSV" if "CSV" in read_as else "JSON": {}}
-    job = Job(msgspec.convert(fields | more, SelectObjectContentRequest), len(body))
+    job = SelectJob(msgspec.convert(fields | more, SelectObjectContentRequest), len(body))
     ending, result = run(job, io.BytesIO(body))
     return f"fault: {ending.fault}" if ending.fault else result.decode()
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 
 KEY = f"{BUCKET}/k"
 KEPT = (
@@ -27,17 +27,17 @@ VALUES = st.text(
 ).filter(lambda text: text == text.strip())
 
 
-async def put(face: Face, sent: dict[str, str]) -> None:
+async def put(face: S3Rig, sent: dict[str, str]) -> None:
     assert (await face.request("PUT", KEY, body=b"x", headers=sent)).status == 200
 
 
-async def copy(face: Face, sent: dict[str, str]) -> None:
+async def copy(face: S3Rig, sent: dict[str, str]) -> None:
     await face.request("PUT", f"{BUCKET}/source", body=b"x")
     copying = {"x-amz-copy-source": "the-bucket/source", "x-amz-metadata-directive": "REPLACE"}
     assert (await face.request("PUT", KEY, headers=sent | copying)).status == 200
 
 
-async def upload(face: Face, sent: dict[str, str]) -> None:
+async def upload(face: S3Rig, sent: dict[str, str]) -> None:
     query = f"uploadId={(await face.request('POST', KEY, 'uploads', headers=sent)).text('UploadId')}"
     etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
     part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
@@ -50,9 +50,9 @@ async def upload(face: Face, sent: dict[str, str]) -> None:
 @example(sent={"x-amz-meta-one": "gr\xc3\xbcn"})
 @given(sent=st.dictionaries(st.sampled_from(KEPT), VALUES))
 def test_headers_come_back_as_they_were_sent(
-    write: Callable[[Face, dict[str, str]], Awaitable[None]], sent: dict[str, str]
+    write: Callable[[S3Rig, dict[str, str]], Awaitable[None]], sent: dict[str, str]
 ) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await write(face, sent)
         for method in ("GET", "HEAD"):
             headers = (await face.request(method, KEY)).headers

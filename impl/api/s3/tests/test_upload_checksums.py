@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, Reply, run
+from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.s3.wire import checksums
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, checksum_of
 from impl.config.apis import PART_BYTES_MIN
@@ -27,14 +27,14 @@ def expected(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[
 class Upload:
     """An upload of PARTS, each with a checksum of `algorithm` if there is one."""
 
-    def __init__(self, face: Face, created: Reply) -> None:
+    def __init__(self, face: S3Rig, created: Reply) -> None:
         assert created.status == 200, created
         self._face = face
         self._query = f"uploadId={created.text('UploadId')}"
         self._parts = ""
 
     @classmethod
-    async def begin(cls, face: Face, algorithm: Algorithm | None = None, kind: ChecksumType | None = None) -> "Upload":
+    async def begin(cls, face: S3Rig, algorithm: Algorithm | None = None, kind: ChecksumType | None = None) -> "Upload":
         headers = {} if algorithm is None else {"x-amz-checksum-algorithm": algorithm.value}
         if kind is not None:
             headers["x-amz-checksum-type"] = kind.value
@@ -69,7 +69,7 @@ def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm:
     digest = right.value.partition("-")[0]
     wrong = checksum_of(algorithm, b"other bytes").value + right.value[len(digest) :]
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for headers in ({}, headers_of(right), headers_of(right, with_type=True), {algorithm.header: digest}):
             upload = await (await Upload.begin(face, algorithm, kind)).send(algorithm)
             assert (await upload.complete(**{algorithm.header: wrong})).error == "BadDigest"
@@ -91,7 +91,7 @@ def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm:
 
 @pytest.mark.parametrize(("algorithm", "kind"), KINDS)
 def test_attributes_have_the_checksum_without_the_number_of_parts(algorithm: Algorithm, kind: ChecksumType) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         upload = await (await Upload.begin(face, algorithm, kind)).send(algorithm)
         await upload.complete()
         reply = await face.request("GET", KEY, "attributes", headers={"x-amz-object-attributes": "Checksum"})
@@ -105,7 +105,7 @@ def test_attributes_have_the_checksum_without_the_number_of_parts(algorithm: Alg
 def test_an_upload_that_names_no_checksum_has_that_of_s3_even_if_its_parts_have_others(
     algorithm: Algorithm | None,
 ) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         right = expected(Algorithm.CRC64NVME, FULL)
         done = await (await (await Upload.begin(face)).send(algorithm)).complete(**headers_of(right))
         assert (done.text("ChecksumCRC64NVME"), done.text("ChecksumType")) == (right.value, FULL)
@@ -120,7 +120,7 @@ def test_an_upload_that_names_no_checksum_has_that_of_s3_even_if_its_parts_have_
 
 
 def test_a_checksum_that_cannot_be_checked_is_refused() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         upload = await (await Upload.begin(face)).send(None)
         assert (await upload.complete(**headers_of(expected(Algorithm.SHA256, COMPOSITE)))).error == "InvalidRequest"
 
@@ -128,7 +128,7 @@ def test_a_checksum_that_cannot_be_checked_is_refused() -> None:
 
 
 def test_a_part_with_another_checksum_than_its_upload_is_refused_at_once() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         created = await face.request("POST", KEY, "uploads", headers={"x-amz-checksum-algorithm": "SHA256"})
         query = f"partNumber=1&uploadId={created.text('UploadId')}"
         refused = await face.request("PUT", KEY, query, b"x", headers_of(checksum_of(Algorithm.CRC32, b"x")))
@@ -139,7 +139,7 @@ def test_a_part_with_another_checksum_than_its_upload_is_refused_at_once() -> No
 
 
 def test_parts_of_a_composite_upload_are_named_with_their_checksums() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         upload = await (await Upload.begin(face, Algorithm.SHA1)).send(Algorithm.SHA1, with_checksums=False)
         refused = await upload.complete()
         assert refused.error == "InvalidRequest" and "missing for part 1" in (refused.text("Message") or "")
@@ -151,7 +151,7 @@ def test_parts_of_a_composite_upload_are_named_with_their_checksums() -> None:
 
 @pytest.mark.parametrize("headers", [{}, {"content-md5": "kAFQmDzST7DWlj99KOF/cg=="}])
 def test_an_object_that_is_sent_without_a_checksum_gets_one(headers: dict[str, str]) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         made = checksum_of(Algorithm.CRC64NVME, b"abc").value
         put = await face.request("PUT", KEY, body=b"abc", headers=headers)
         got = await face.request("GET", KEY, headers={"x-amz-checksum-mode": "ENABLED"})

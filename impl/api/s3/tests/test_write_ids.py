@@ -5,7 +5,7 @@ import hashlib
 import msgspec
 import pytest
 
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 
 KEY = f"{BUCKET}/k"
 TAGS = b"<Tagging><TagSet><Tag><Key>k</Key><Value>%d</Value></Tag></TagSet></Tagging>"
@@ -18,7 +18,7 @@ class Call(msgspec.Struct, frozen=True):
     body: bytes = b""
     headers: tuple[tuple[str, str], ...] = ()
 
-    async def put_to(self, face: Face) -> None:
+    async def put_to(self, face: S3Rig) -> None:
         headers = dict(self.headers) | {"amz-sdk-invocation-id": "always the same"}
         response = await face.request(self.method, self.path, self.query, self.body, headers)
         assert response.status in (200, 204), response
@@ -50,7 +50,7 @@ ON_THE_BUCKET = tuple(
 
 @pytest.mark.parametrize("calls", [PUTS, ON_THE_BUCKET], ids=["object", "bucket"])
 def test_different_calls_take_effect_each_though_a_client_gives_them_one_invocation_id(calls: tuple[Call, ...]) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for name in ("source", "other"):
             await face.request("PUT", f"{BUCKET}/{name}", body=name.encode())
         path = calls[0].path.removeprefix("/")
@@ -65,7 +65,7 @@ def test_different_calls_take_effect_each_though_a_client_gives_them_one_invocat
 
 @pytest.mark.parametrize("call", [*PUTS, *ON_THE_BUCKET], ids=lambda call: f"{call.method} {call.query}")
 def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for name in ("source", "other", "k"):
             await face.request("PUT", f"{BUCKET}/{name}", body=name.encode())
         await call.put_to(face)
@@ -79,7 +79,7 @@ def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -
 
 
 def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_changed() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         headers = {"amz-sdk-invocation-id": "1", "x-amz-copy-source": "the-bucket/source"}
         responses = []
         for body in (b"one", b"two"):
@@ -92,7 +92,7 @@ def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_
 
 
 def test_a_batch_delete_with_a_used_invocation_id_deletes_what_it_names() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for names in (b"a", b"ba", b"ac"):
             for name in "abc":
                 await face.request("PUT", f"{BUCKET}/{name}", body=b"x")
@@ -105,7 +105,7 @@ def test_a_batch_delete_with_a_used_invocation_id_deletes_what_it_names() -> Non
 
 
 def test_an_upload_is_not_completed_with_other_parts_than_it_was() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         upload = (await face.request("POST", KEY, "uploads")).text("UploadId")
         for number in (1, 2):
             await face.request("PUT", KEY, f"partNumber={number}&uploadId={upload}", b"x")

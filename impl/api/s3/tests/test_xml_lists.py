@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from impl.api.s3.tests.botocore_rig import XML_TEXT, moment, parsed, present
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import Owner, VersioningConfiguration
 from impl.api.s3.wire.responses import CommonPrefix, ListBucketResult, contents_of
@@ -23,7 +23,7 @@ NAMES = st.tuples(XML_TEXT, st.none()) | st.tuples(st.text(st.characters(codec="
 """Names that XML can represent, unencoded, or arbitrary names, url-encoded."""
 
 
-async def listed(face: Face, operation: str, **arguments: object) -> Any:
+async def listed(face: S3Rig, operation: str, **arguments: object) -> Any:
     query = {name.replace("_", "-"): value for name, value in arguments.items() if value is not None}
     return parsed(operation, (await face.request("GET", BUCKET, urlencode(query))).body)
 
@@ -32,7 +32,7 @@ async def listed(face: Face, operation: str, **arguments: object) -> Any:
 def test_a_list_of_objects_has_all_fields(named: tuple[str, str | None]) -> None:
     prefix, encoding = named
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for key in ("a", "b", "c&1", "d"):
             await face.request(
                 "PUT", f"{BUCKET}/{quote(prefix + key)}", "", b"body", {"x-amz-storage-class": "GLACIER_IR"}
@@ -69,7 +69,7 @@ def test_a_list_of_objects_has_all_fields(named: tuple[str, str | None]) -> None
 def test_lists_of_versions_and_uploads_say_where_they_continue(named: tuple[str, str | None]) -> None:
     prefix, encoding = named
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         for key in "ab":
             await face.request("PUT", f"{BUCKET}/{quote(prefix + key)}")
             await face.request("POST", f"{BUCKET}/{quote(prefix + key)}", "uploads")
@@ -110,7 +110,7 @@ def test_a_list_has_the_bytes_that_s3_sends() -> None:
 
 
 def test_versions_and_markers_keep_their_order() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await face.request("PUT", BUCKET, "versioning", xml.write(VersioningConfiguration("Enabled")))
         for method in ("PUT", "DELETE", "PUT"):
             await face.request(method, f"{BUCKET}/k")
@@ -122,7 +122,7 @@ def test_versions_and_markers_keep_their_order() -> None:
 
 @pytest.mark.parametrize("region, text", [("us-east-1", None), ("eu-west-1", "eu-west-1")])
 def test_a_bucket_has_its_region(region: str, text: str | None) -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await write_bucket(face.node, placeholder("other", 0, region), "etag")
         assert ET.fromstring((await face.request("GET", "/other", "location")).body).text == text
 

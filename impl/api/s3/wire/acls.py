@@ -7,7 +7,7 @@ from typing import Final, get_args
 import msgspec
 
 from impl.access.acl import CANNED, FULL_CONTROL, GROUPS, OWNER, PERMISSIONS, PRIVATE, Acl, Grant, Ownership
-from impl.access.arns import canonical_user_id
+from impl.access.names import canonical_user_id
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import AccessControlPolicy, Grantee, Owner, PolicyGrant
 from impl.s3_errors import (

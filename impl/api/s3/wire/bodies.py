@@ -10,7 +10,7 @@ from typing import Final
 from impl.access.auth import Payload, PayloadKind
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, Digests, trailing_checksum
 from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
-from impl.api.s3.wire.form_upload import FormFile
+from impl.api.s3.wire.forms import FormFile
 from impl.errors import AmberioError
 from impl.node.interface import BodySource
 from impl.request_scope import reserve

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import parse_qs
 
-from impl.access.arns import S3_ARN
-from impl.api.s3.wire.names import Target, decode_path
-from impl.api.s3.wire.tags import BUCKET_TAGS_MAX
+from impl.access.names import S3_ARN
+from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX
+from impl.api.s3.wire.names import S3Resource, decode_path
 from impl.s3_errors import InvalidArgument, NotImplementedByS3
 from impl.services.rules.bucket import check_bucket_name
 
@@ -22,7 +22,7 @@ def is_request(path: str, headers: Mapping[bytes, bytes]) -> bool:
     return path.startswith(_START) and ACCOUNT_ID.encode() in headers
 
 
-def target(path: str) -> Target:
+def target(path: str) -> S3Resource:
     """The bucket in the path. The host names none: SDKs prefix it with the account id.
 
     Raises NotImplementedByS3, InvalidURI, InvalidBucketName.
@@ -30,7 +30,7 @@ def target(path: str) -> Target:
     arn = decode_path(path.removeprefix(_TAGS))
     if not arn.startswith(S3_ARN):
         raise NotImplementedByS3(f"Of S3 Control, only {_TAGS}{S3_ARN}BUCKET is offered, not {path[:200]}")
-    return Target(check_bucket_name(arn.removeprefix(S3_ARN)))
+    return S3Resource(check_bucket_name(arn.removeprefix(S3_ARN)))
 
 
 def tag_keys(query: str) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ _BAD_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 _PORT: Final = re.compile(r":[0-9]*\Z")
 
 
-class Target(msgspec.Struct, frozen=True):
+class S3Resource(msgspec.Struct, frozen=True):
     """The target of a request: the service (`bucket` is None), a bucket (`key` is None), or an object."""
 
     bucket: str | None = None
@@ -60,7 +60,7 @@ def decode_path(encoded: str) -> str:
         raise InvalidURI(f"Couldn't parse the specified URI: {encoded[:200]!r} is not UTF-8.") from None
 
 
-def target(host: str, path: str, host_suffixes: Collection[str]) -> Target:
+def target(host: str, path: str, host_suffixes: Collection[str]) -> S3Resource:
     """The target of a request, from its Host header and its path (as sent: percent-encoded, without the query).
 
     If the host is `<bucket>.<suffix>`, it names the bucket, and the key is the path after its first `/`. Otherwise the
@@ -74,12 +74,12 @@ def target(host: str, path: str, host_suffixes: Collection[str]) -> Target:
         if not encoded:
             if rest:
                 raise InvalidBucketName("The specified bucket is not valid: it is empty.", BucketName="")
-            return Target()
+            return S3Resource()
         bucket = decode_path(encoded)
     else:
         rest = path[1:]
     check_bucket_name(bucket)
-    return Target(bucket, check_key(decode_path(rest)) if rest else None)
+    return S3Resource(bucket, check_key(decode_path(rest)) if rest else None)
 
 
 def host_name(host: str) -> str:

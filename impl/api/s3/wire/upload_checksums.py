@@ -23,7 +23,7 @@ OF_PARTS_BYTES_MAX: Final = 16 * 1024
 """The most that the checksums of parts may add to a head, which every list reads: 1,820 of CRC32, 364 of SHA256."""
 
 
-class Kind(msgspec.Struct, frozen=True):
+class UploadChecksum(msgspec.Struct, frozen=True):
     """The checksum that the uploaded object will have. `is_named`: the client chose it."""
 
     algorithm: Algorithm
@@ -31,7 +31,7 @@ class Kind(msgspec.Struct, frozen=True):
     is_named: bool
 
 
-DEFAULT: Final = Kind(Algorithm.CRC64NVME, ChecksumType.FULL_OBJECT, False)
+DEFAULT: Final = UploadChecksum(Algorithm.CRC64NVME, ChecksumType.FULL_OBJECT, False)
 
 
 def of_kind(named: tuple[Algorithm, ChecksumType] | None) -> Attributes:
@@ -39,26 +39,26 @@ def of_kind(named: tuple[Algorithm, ChecksumType] | None) -> Attributes:
     return () if named is None else ((_KIND, f"{named[0].value} {named[1].value}"),)
 
 
-def kind_of(upload: Head) -> Kind:
+def kind_of(upload: Head) -> UploadChecksum:
     """The checksum chosen for an upload, or the default."""
     kept = dict(upload.attributes).get(_KIND)
     if kept is None:
         return DEFAULT
     algorithm, _, type_name = kept.partition(" ")
-    return Kind(Algorithm(algorithm), ChecksumType(type_name), True)
+    return UploadChecksum(Algorithm(algorithm), ChecksumType(type_name), True)
 
 
 def without_kind(attributes: Attributes) -> Attributes:
     return tuple(pair for pair in attributes if pair[0] != _KIND)
 
 
-def check_declared(kind: Kind, declared: Declared) -> None:
+def check_declared(kind: UploadChecksum, declared: Declared) -> None:
     """Raises InvalidRequest, before a part is received, if its checksum does not fit the upload."""
     if kind.is_named and declared.algorithm not in (None, kind.algorithm):
         raise _mismatch(kind, declared.algorithm)
 
 
-def _mismatch(kind: Kind, actual: Algorithm | None) -> InvalidRequest:
+def _mismatch(kind: UploadChecksum, actual: Algorithm | None) -> InvalidRequest:
     return InvalidRequest(
         f"Checksum Type mismatch occurred, expected checksum Type: {kind.algorithm.lower()}, actual checksum Type: "
         f"{(actual or 'null').lower()}"
@@ -87,7 +87,7 @@ def part_named(wanted: CompletePart, found: Mapping[int, Head]) -> Head:
 
 
 def whole(
-    headers: Mapping[str, str], kind: Kind, listed: Sequence[CompletePart], parts: Sequence[Head]
+    headers: Mapping[str, str], kind: UploadChecksum, listed: Sequence[CompletePart], parts: Sequence[Head]
 ) -> Checksum | None:
     """The checksum of the object. None if it has none, because its parts were uploaded before there was a default.
 
@@ -111,7 +111,7 @@ def whole(
     return made
 
 
-def of_parts(kind: Kind, parts: Sequence[Head]) -> Attributes:
+def of_parts(kind: UploadChecksum, parts: Sequence[Head]) -> Attributes:
     """The attribute with which an object keeps the checksums that its composite one was made of, if they fit."""
     if kind.type is not ChecksumType.COMPOSITE:
         return ()
@@ -127,7 +127,7 @@ def parts_in(attributes: Attributes) -> dict[int, Checksum]:
     return {number: msgspec.structs.replace(of_all, value=value) for number, value in enumerate(values, 1)}
 
 
-def _require_checksums(kind: Kind, listed: Sequence[CompletePart]) -> None:
+def _require_checksums(kind: UploadChecksum, listed: Sequence[CompletePart]) -> None:
     for part in listed:
         if part.checksum is None:
             raise InvalidRequest(
@@ -147,7 +147,7 @@ def _joined(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[H
     return checksums.full_object(present)
 
 
-def _check(expected: Checksum, kind: Kind, made: Checksum | None, parts: Sequence[Head]) -> None:
+def _check(expected: Checksum, kind: UploadChecksum, made: Checksum | None, parts: Sequence[Head]) -> None:
     """Raises BadDigest unless the object has the expected checksum, whose suffix `-<parts>` is optional."""
     if expected.algorithm is not kind.algorithm:
         if kind.is_named:

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from impl import metrics
 from impl.environment import RealClock
 from impl.services.admin import audit_log
-from impl.services.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind
+from impl.services.admin.audit_log import AuditEvent, AuditKind, AuditLog, AuditQuery
 from impl.tests.moved import assert_moved
 
 
-def event(time_ms: int, kind: Kind) -> AuditEvent:
+def event(time_ms: int, kind: AuditKind) -> AuditEvent:
     return AuditEvent(time_ms=time_ms, kind=kind, node="n1", request_id="r", operation="o", resource="/", status=200)
 
 

@@ -10,9 +10,8 @@ from pyiceberg.io import FileIO, InputFile, OutputFile
 
 from impl.errors import ReplacedMeanwhile
 from impl.services.catalog.errors import NoSuchFile
-from impl.services.catalog.files import check_size
+from impl.services.catalog.files import JobFiles, check_size
 from impl.services.catalog.formats.decoding import StrictDecoder, modest_rows, plain_avro
-from impl.services.catalog.job_files import JobFiles
 from impl.workers.child import blocking
 
 FILE_BYTES_MAX: Final = 256 * 1024 * 1024

@@ -13,13 +13,12 @@ from urllib.parse import unquote
 
 import msgspec
 
-from impl.services.catalog.entries import DataFilter, Entry, Kind
+from impl.services.catalog.entries import CatalogEntry, DataFilter, EntryKind
 from impl.services.catalog.errors import CatalogError
-from impl.services.catalog.files import METADATA_BYTES_MAX, SCHEME
+from impl.services.catalog.files import METADATA_BYTES_MAX, SCHEME, JobFiles
 from impl.services.catalog.formats import properties, rebase, scans, tables, views
 from impl.services.catalog.formats.file_io import BucketIO, read_file
-from impl.services.catalog.formats.tables import Change, Json
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.formats.tables import Json, TableChange
 
 _ANY_SCHEME: Final = re.compile(r"^\w+://")
 T = TypeVar("T")
@@ -37,7 +36,7 @@ class Metadata(NamedTuple):
     obsolete: Sequence[str] = ()
 
 
-class Summary(NamedTuple):
+class TableSummary(NamedTuple):
     """What maintenance needs to know of a metadata file. If it is not `collectable`, other tables may use its files."""
 
     directory: str
@@ -52,8 +51,8 @@ class Commit:
     `rebases` is the default of `rebase.PROPERTY`, and `rebased_list` the location for the manifest list of a rebase.
     """
 
-    entry: Entry
-    change: Change
+    entry: CatalogEntry
+    change: TableChange
     now_ms: int
     rebases: bool
     rebased_list: str
@@ -65,12 +64,12 @@ async def refusing_malformed(job: Callable[[Any], Awaitable[T]], host: JobFiles)
         return await job(host)
 
 
-async def create(kind: Kind, body: Json, directory: str, unique: uuid.UUID, now_ms: int, _: JobFiles) -> Metadata:
+async def create(kind: EntryKind, body: Json, directory: str, unique: uuid.UUID, now_ms: int, _: JobFiles) -> Metadata:
     """The first metadata of a table or a view."""
     return _encoded(kind, (tables.created if kind == "table" else views.created)(body, directory, unique, now_ms), {})
 
 
-async def create_staged(change: Change, now_ms: int, _: JobFiles) -> Metadata:
+async def create_staged(change: TableChange, now_ms: int, _: JobFiles) -> Metadata:
     """The metadata after the first commit of a staged table."""
     return _encoded("table", tables.committed(change, {}, "", now_ms), {})
 
@@ -91,17 +90,17 @@ async def commit(asked: Commit, files: JobFiles) -> Metadata | None:
     return _encoded(entry.kind, metadata, base)._replace(obsolete=properties.obsolete_files(base, metadata))
 
 
-async def validate(kind: Kind, file: str, files: JobFiles) -> str:
+async def validate(kind: EntryKind, file: str, files: JobFiles) -> str:
     """The directory that a metadata file names, if the file describes a table, or a view."""
     metadata = await _decoded(file, files)
     (tables.parsed if kind == "table" else views.parsed)(metadata)
     return _directory(metadata)
 
 
-async def summarize(file: str, files: JobFiles) -> Summary:
+async def summarize(file: str, files: JobFiles) -> TableSummary:
     """The summary of a table or a view."""
     metadata = await _decoded(file, files)
-    return Summary(_directory(metadata), tables.totals(metadata), properties.is_true(metadata, "gc.enabled", True))
+    return TableSummary(_directory(metadata), tables.totals(metadata), properties.is_true(metadata, "gc.enabled", True))
 
 
 async def only_referenced_snapshots(file: str, files: JobFiles) -> bytes:
@@ -139,7 +138,9 @@ async def merge_files(file: str, below_bytes: int, files: JobFiles) -> tuple[lis
     return rewriting.merged(await open_table(file, files), below_bytes)
 
 
-async def replace_files(file: str, added: list[Any], removed: set[str], now_ms: int, files: JobFiles) -> Change | None:
+async def replace_files(
+    file: str, added: list[Any], removed: set[str], now_ms: int, files: JobFiles
+) -> TableChange | None:
     """See `rewriting.replacing`."""
     from impl.services.catalog.formats import rewriting  # late, as above
 
@@ -169,7 +170,7 @@ async def _decoded(file: str, files: JobFiles) -> Json:
     return tables.decode(await read_file(files, file, METADATA_BYTES_MAX))
 
 
-def _encoded(kind: Kind, metadata: Json, base: Json) -> Metadata:
+def _encoded(kind: EntryKind, metadata: Json, base: Json) -> Metadata:
     properties.check(metadata, base)
     if len(content := msgspec.json.encode(metadata)) > METADATA_BYTES_MAX:
         raise CatalogError(f"the metadata would have {len(content)} bytes, of {METADATA_BYTES_MAX}; expire snapshots")

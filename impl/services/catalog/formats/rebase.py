@@ -12,10 +12,18 @@ import fastavro
 from fastavro.schema import SchemaParseException
 
 from impl.services.catalog.errors import CatalogError
+from impl.services.catalog.files import JobFiles
 from impl.services.catalog.formats.decoding import plain_avro
 from impl.services.catalog.formats.file_io import read_file
-from impl.services.catalog.formats.tables import REBASED_FROM, Change, Json, ancestry, decode, refusing, snapshots_of
-from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.formats.tables import (
+    REBASED_FROM,
+    Json,
+    TableChange,
+    ancestry,
+    decode,
+    refusing,
+    snapshots_of,
+)
 
 PROPERTY: Final = "commit.rebase-appends"
 _KEEP_ROWS: Final = ("append", "replace")
@@ -24,7 +32,7 @@ _CHECKPOINTS: Final = ("flink.", "kafka.connect.", "spark.sql.streaming.")
 _COUNTED: Final = ("data-files", "records", "files-size", "delete-files", "position-deletes", "equality-deletes")
 
 
-async def rebased(change: Change, base: Json, files: JobFiles, location: str) -> Change | None:
+async def rebased(change: TableChange, base: Json, files: JobFiles, location: str) -> TableChange | None:
     """The commit on top of `base`, with its new manifest list written to `location`; None if it stays as it is."""
     if [update.get("action") for update in change.updates] != ["add-snapshot", "set-snapshot-ref"]:
         return None
@@ -43,7 +51,7 @@ async def rebased(change: Change, base: Json, files: JobFiles, location: str) ->
             _check_inherits(await read_file(files, manifest["manifest_path"]))
         await files.write(location, content)
         updates = [change.updates[0] | {"snapshot": moved}, ref | branch | {"snapshot-id": moved["snapshot-id"]}]
-        return Change([each for each in change.requirements if each not in on_branch], updates)
+        return TableChange([each for each in change.requirements if each not in on_branch], updates)
     return None
 
 

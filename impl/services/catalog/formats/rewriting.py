@@ -21,7 +21,7 @@ from pyparsing import ParseBaseException
 from impl.services.catalog.entries import DataFilter
 from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.scans import ALL_ROWS, Table, field_ids
-from impl.services.catalog.formats.tables import Change, Json, as_json, committed, refusing
+from impl.services.catalog.formats.tables import Json, TableChange, as_json, committed, refusing
 
 GROUP_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much Parquet is merged into one file, by the sizes that manifests claim."""
@@ -87,7 +87,7 @@ def merged(table: Table, below_bytes: int) -> tuple[list[DataFile], set[str]]:
         return added, {task.file.file_path for task in done}
 
 
-def replacing(table: Table, added: list[DataFile], removed: set[str], now_ms: int) -> Change | None:
+def replacing(table: Table, added: list[DataFile], removed: set[str], now_ms: int) -> TableChange | None:
     """The commit of what was `merged`, perhaps on a later state. None if rows of the old files were deleted since."""
     with refusing("Cannot compact the table"):
         intact = [task.file for task in _without_deletes(table) if task.file.file_path in removed]
@@ -140,7 +140,7 @@ class _Snapshot:
         self._id = uuid.uuid4().int >> 65
         self._start = f"{table.model.location.rstrip('/')}/metadata/{uuid.uuid4()}"
 
-    def commit(self, operation: str, added: list[DataFile], removed: set[str], now_ms: int) -> Change:
+    def commit(self, operation: str, added: list[DataFile], removed: set[str], now_ms: int) -> TableChange:
         table, model = self._table, self._table.model
         parent_id, number = model.current_snapshot_id, model.next_sequence_number()
         manifests, touched, live = list[ManifestFile](), list[ManifestEntry](), list(added)
@@ -166,7 +166,7 @@ class _Snapshot:
             "summary": {"operation": operation, **_counts(live, len(added), len(removed))},
         }
         main = table.metadata.get("refs", {}).get("main", {}) | {"type": "branch", "snapshot-id": self._id}
-        return Change(
+        return TableChange(
             [{"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": parent_id}],
             [
                 {"action": "add-snapshot", "snapshot": snapshot},

@@ -45,7 +45,7 @@ _REWORDED: Final = {
 }
 
 
-class Change(msgspec.Struct, frozen=True):
+class TableChange(msgspec.Struct, frozen=True):
     """A commit to one table or view."""
 
     requirements: list[Json] = []
@@ -103,7 +103,7 @@ def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
         return as_json(metadata) | {"last-updated-ms": now_ms}
 
 
-def committed(change: Change, base: Json, base_location: str, now_ms: int) -> Json:
+def committed(change: TableChange, base: Json, base_location: str, now_ms: int) -> Json:
     """The metadata after a commit; `base` is empty for a new table. Raises CommitFailed, CatalogError."""
     with refusing("Cannot apply the commit"):
         with_statistics = _removed(change) & {each["snapshot-id"] for each in base.get("statistics", ())}
@@ -122,7 +122,7 @@ def committed(change: Change, base: Json, base_location: str, now_ms: int) -> Js
         return after | _history(change, base, after, now_ms)
 
 
-def is_applied(change: Change, base: Json) -> bool:
+def is_applied(change: TableChange, base: Json) -> bool:
     """Has the table the snapshots of this commit already? Their random ids serve clients that send no key."""
     with refusing("Cannot apply the commit"):
         added, known = [update["snapshot"] for update in change.all("add-snapshot")], snapshots_of(base)
@@ -174,11 +174,11 @@ def _first_list(snapshot: Json) -> object:
     return snapshot.get("summary", {}).get(REBASED_FROM, snapshot.get("manifest-list"))
 
 
-def _removed(change: Change) -> set[int]:
+def _removed(change: TableChange) -> set[int]:
     return {id_ for update in change.all("remove-snapshots") for id_ in update["snapshot-ids"]}
 
 
-def _check_snapshots(change: Change, base: Json) -> None:
+def _check_snapshots(change: TableChange, base: Json) -> None:
     """Raises CommitFailed, which clients retry, if another snapshot has taken the id or number of a new one."""
     for snapshot in (update["snapshot"] for update in change.all("add-snapshot")):
         if snapshot["snapshot-id"] in snapshots_of(base):
@@ -190,7 +190,7 @@ def _check_snapshots(change: Change, base: Json) -> None:
             )
 
 
-def _normalised(change: Change, base: Json) -> list[Json]:
+def _normalised(change: TableChange, base: Json) -> list[Json]:
     """The updates as pyiceberg needs them if others have committed meanwhile: it is stricter than the specification."""
     properties, updates = set(base.get("properties", ())), []
     for update in change.updates:
@@ -238,7 +238,7 @@ def numbered(known: list[Json], new: Json, id_field: str) -> int:
     return int(known[-1][id_field])
 
 
-def _history(change: Change, base: Json, after: Json, now_ms: int) -> Json:
+def _history(change: TableChange, base: Json, after: Json, now_ms: int) -> Json:
     """All snapshots and their log. Neither time nor the sequence number ever goes back."""
     old, removed, current = snapshots_of(base), _removed(change), after.get("current-snapshot-id")
     added = {id_: each for id_, each in snapshots_of(after).items() if id_ not in old}

@@ -7,7 +7,7 @@ from typing import Final
 from pyiceberg.view.metadata import ViewMetadata
 
 from impl.services.catalog.errors import CatalogError, CommitFailed, IllegalArgument
-from impl.services.catalog.formats.tables import Change, Json, numbered, refusing
+from impl.services.catalog.formats.tables import Json, TableChange, numbered, refusing
 
 LAST_ADDED: Final = -1
 VERSIONS_KEPT: Final = 10
@@ -30,10 +30,10 @@ def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
             {"action": "add-view-version", "view-version": body["view-version"] | {"schema-id": LAST_ADDED}},
             {"action": "set-current-view-version", "view-version-id": LAST_ADDED},
         ]
-    return committed(Change([], updates), empty, "", now_ms)
+    return committed(TableChange([], updates), empty, "", now_ms)
 
 
-def committed(change: Change, base: Json, base_location: str, now_ms: int) -> Json:
+def committed(change: TableChange, base: Json, base_location: str, now_ms: int) -> Json:
     """The metadata after a commit. Raises CommitFailed, CatalogError."""
     with refusing("Cannot apply the commit"):
         for requirement in change.requirements:

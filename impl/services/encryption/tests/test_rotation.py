@@ -16,8 +16,7 @@ from impl.protocol.change import NO_CONDITION
 from impl.services.encryption import rotation
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import WHOLE, Encryption
-from impl.services.outbox.entries import Delivery, Entry, Origin
-from impl.services.outbox.registers import Outboxes
+from impl.services.outbox import Delivery, Origin, OutboxEntry, Outboxes
 
 Step = Callable[[], Awaitable[object]]
 
@@ -184,7 +183,7 @@ def test_a_change_whose_node_died_is_still_reported_after_many_versions_are_rese
         write = partial(rig.write, "a", Stored(b"", (), 0, ""), condition=NO_CONDITION, content_type="", versioned=True)
         for number in range(RECENT_WRITES_MAX):
             await write(write_id=str(number), attributes=head.attributes)
-        entry = Entry("id", "unanswered", "ObjectCreated:Put", 0, "", Origin(""), (Delivery("hook", "rule"),))
+        entry = OutboxEntry("id", "unanswered", "ObjectCreated:Put", 0, "", Origin(""), (Delivery("hook", "rule"),))
         await outboxes.update("a", lambda _: (entry,))
         await write(write_id=entry.write_id)
         await rig.rotate()

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.s3.wire.tags import tags_of_header
+from impl.api.s3.wire.metadata import tags_of_header
 from impl.s3_errors import BadRequest, InvalidArgument, InvalidTag, S3Error
 from impl.services.rules.bucket import Tag
 

@@ -21,10 +21,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.access.auth import Payload, PayloadKind
-from impl.api.s3.tests.test_chunked import PAYLOADS, encode
 from impl.api.s3.wire import bodies
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared
+from impl.api.s3.wire.tests.test_chunked import PAYLOADS, encode
 from impl.errors import BodyCutShort
 from impl.s3_errors import (
     BadDigest,

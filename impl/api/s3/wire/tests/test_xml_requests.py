@@ -10,14 +10,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.access.acl import GROUPS, OWNER, PERMISSIONS, PUBLIC_READ, Acl, Grant, decode_acl, encode_acl
-from impl.access.arns import canonical_user_id
+from impl.access.names import canonical_user_id
 from impl.api.s3.operations import OPERATIONS
 from impl.api.s3.tests.botocore_rig import XML_TEXT, serialised
-from impl.api.s3.tests.face import Face, run
+from impl.api.s3.tests.rig import S3Rig, run
 from impl.api.s3.wire import acls, requests, xml
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
+from impl.api.s3.wire.metadata import check_tags
 from impl.api.s3.wire.requests import CreateBucketConfiguration, Delete, DeleteTarget, Owner
-from impl.api.s3.wire.tags import check_tags
 from impl.s3_errors import (
     BadRequest,
     IllegalVersioningConfigurationException,
@@ -148,7 +148,7 @@ def test_where_to_create_a_bucket_is_read() -> None:
 
 
 def test_a_bucket_needs_no_configuration_but_versioning_needs_a_status() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         assert (await face.request("PUT", "/other", body=b" \n")).status == 200
         refused = await face.request("PUT", "/other", "versioning", b"<VersioningConfiguration/>")
         assert refused.error == IllegalVersioningConfigurationException.code

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from impl.api.s3.tests.botocore_rig import serialised
-from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
 from impl.errors import KeyUnavailable
 from impl.services.buckets.service import write_bucket
@@ -19,12 +19,12 @@ from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.bucket import Bucket, Documents, EncryptionRule, Quota
 
 
-async def logging_to_itself(face: Face, name: str, **documents: Any) -> None:
+async def logging_to_itself(face: S3Rig, name: str, **documents: Any) -> None:
     bucket = Bucket(name, 0, name, "us-east-1", documents=Documents(logging=LoggingEnabled(name), **documents))
     await write_bucket(face.node, replace(bucket, creation_id=name), name)
 
 
-async def logs_after(face: Face, name: str, requests: int) -> int:
+async def logs_after(face: S3Rig, name: str, requests: int) -> int:
     """How many logs a bucket has after so many requests, each followed by a flush."""
     for _ in range(requests):
         await face.request("HEAD", f"/{name}")
@@ -33,7 +33,7 @@ async def logs_after(face: Face, name: str, requests: int) -> int:
 
 
 def test_access_logs_stay_within_the_quota() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await logging_to_itself(face, "small", quota=Quota(objects_max=3))
         assert await logs_after(face, "small", 6) == 3
 
@@ -43,7 +43,7 @@ def test_access_logs_stay_within_the_quota() -> None:
 def test_logs_that_cannot_be_written_leave_room_for_those_of_other_accounts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(access_logs, "BUFFER_BYTES_MAX", 2000)
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await logging_to_itself(face, "stuck", encryption=EncryptionRule("AES256"))
         monkeypatch.setattr(face.services.keys, "seal", AsyncMock(side_effect=KeyUnavailable("no master key")))
         await logging_to_itself(face, "other")
@@ -63,7 +63,7 @@ def test_many_rules_on_many_versions_are_judged_a_few_at_a_time(monkeypatch: pyt
         function = getattr(owner, name)
         monkeypatch.setattr(owner, name, counted)
 
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await keep_versions(face)
         for _ in range(50):
             await face.request("PUT", f"{BUCKET}/k", headers={"x-amz-tagging": "a=b"})
@@ -80,7 +80,7 @@ def test_many_rules_on_many_versions_are_judged_a_few_at_a_time(monkeypatch: pyt
 
 
 def test_the_metadata_of_all_versions_of_a_key_is_bounded() -> None:
-    async def story(face: Face) -> None:
+    async def story(face: S3Rig) -> None:
         await keep_versions(face)
         key, headers = f"{BUCKET}/k", {"cache-control": "x" * 8000}
         statuses = [(await face.request("PUT", key, headers=headers)).status for _ in range(550)]

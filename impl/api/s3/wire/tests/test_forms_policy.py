@@ -16,9 +16,8 @@ from hypothesis import strategies as st
 from impl.access.auth import Verifier
 from impl.access.credentials import ANONYMOUS
 from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, REGION, SECRET, at_once, verifier
-from impl.api.s3.tests.test_forms import Fields, names, values
-from impl.api.s3.wire.forms import Form
-from impl.api.s3.wire.forms_policy import SizeRange, VerifiedForm, read_policy, verify_form
+from impl.api.s3.wire.forms import Form, SizeRange, VerifiedForm, read_policy, verify_form
+from impl.api.s3.wire.tests.test_forms import Fields, names, values
 from impl.environment import RealClock
 from impl.s3_errors import (
     AccessDenied,

@@ -29,7 +29,7 @@ class Reply(msgspec.Struct):
         return self.text("Code") if self.status >= 400 and self.body else None
 
 
-class Face:
+class S3Rig:
     """The S3 API without access control. `node` is the double below it, with its heads."""
 
     def __init__(self, node: NodeDouble | None = None, rules: RuleSettings | None = None) -> None:
@@ -55,12 +55,12 @@ class Face:
 
 
 def run(
-    story: Callable[[Face], Awaitable[None]], node: NodeDouble | None = None, rules: RuleSettings | None = None
+    story: Callable[[S3Rig], Awaitable[None]], node: NodeDouble | None = None, rules: RuleSettings | None = None
 ) -> None:
     """Run a test scenario on a fresh node with one bucket."""
 
     async def main() -> None:
-        face = Face(node, rules)
+        face = S3Rig(node, rules)
         assert (await face.request("PUT", BUCKET)).status == 200
         await story(face)
 

@@ -16,12 +16,19 @@ from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
 from impl.node.interface import ObjectNode, Replica
-from impl.services.objects.uploads import UploadMeter
 from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0
 WAIT_FACTOR: Final = 100
 """A node waits at least this many times as long as the last count took."""
+
+
+class UploadMeter:
+    """The parts and the completed uploads that one node has served."""
+
+    def __init__(self) -> None:
+        self.part_sizes = metrics.UPLOAD_PART_BYTES.series()
+        self.durations = metrics.UPLOAD_SECONDS.series()
 
 
 class UploadMetrics(Job):

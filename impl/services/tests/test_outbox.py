@@ -15,7 +15,7 @@ from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.protocol.change import NO_CONDITION
 from impl.services.objects.writers import Writers
-from impl.services.outbox.entries import ABANDON_MS, UNCONFIRMED_MAX, Origin
+from impl.services.outbox import ABANDON_MS, UNCONFIRMED_MAX, Origin
 from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.notification import NotificationConfiguration, Subscription
 

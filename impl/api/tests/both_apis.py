@@ -37,7 +37,7 @@ class _NodeClock(RealClock):
         return self._node.now_ms
 
 
-class Faces:
+class BothApis:
     """Both APIs over one node. `native_anonymous`: the native one is open to everybody."""
 
     def __init__(self, native_anonymous: bool = False) -> None:

@@ -1,9 +1,17 @@
-"""The actions that S3's bucket policies can name, grouped by resource. Amberio never checks most of them.
+"""How accounts, resources and S3's actions are named in policies, ACLs and responses. Pure.
+
+Amberio never checks most of the actions that a bucket policy can name.
 
 Policies are validated against them, so that a misspelt denial is refused instead of silently having no effect.
 """
 
+import hashlib
 from typing import Final
+
+from impl.memoize import memoize
+
+S3_ARN: Final = "arn:aws:s3:::"
+_OBJECTIO: Final = "arn:obio:"
 
 _BUCKETS: Final = """
     CreateBucket DeleteBucket DeleteBucketOwnershipControls DeleteBucketPolicy DeleteBucketWebsite
@@ -29,13 +37,10 @@ _OBJECTS: Final = """
     PutObjectRetention PutObjectTagging PutObjectVersionAcl PutObjectVersionTagging ReplicateDelete ReplicateObject
     ReplicateTags RestoreObject
 """
-
 ON_BUCKETS: Final = frozenset(f"s3:{name}" for name in _BUCKETS.split())
 ON_OBJECTS: Final = frozenset(f"s3:{name}" for name in _OBJECTS.split())
-
 OWNERS_ALWAYS: Final = frozenset({"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"})
 """Actions that no policy can deny to the bucket's owner, or a policy could lock its bucket for ever."""
-
 _OF_VERSIONS: Final = {
     "s3:GetObject": "s3:GetObjectVersion",
     "s3:DeleteObject": "s3:DeleteObjectVersion",
@@ -49,6 +54,43 @@ _OF_VERSIONS: Final = {
 ON_VERSIONS: Final = frozenset(_OF_VERSIONS.values())
 ON_STORED: Final = frozenset(action for pair in _OF_VERSIONS.items() if pair[0] != "s3:DeleteObject" for action in pair)
 """The actions for which the ACL and the tags of the stored object can count."""
+
+
+def canonical_user_id(account: str) -> str:
+    """The id of an account in ACLs and lists: 64 hex digits."""
+    return hashlib.sha256(account.encode()).hexdigest()
+
+
+@memoize()
+def account_id(account: str) -> str:
+    """The id of an account in ARNs: 12 digits. It follows from the name, so the keys file need not have it."""
+    return f"{int(canonical_user_id(account), 16) % 10**12:012d}"
+
+
+def iam_arn(account: str, resource: str) -> str:
+    """The ARN of something in an account's IAM, such as `user/alice` or `root`."""
+    return f"arn:aws:iam::{account_id(account)}:{resource}"
+
+
+def sts_arn(account: str, resource: str) -> str:
+    """The ARN of a session, such as `assumed-role/backup/nightly`."""
+    return f"arn:aws:sts::{account_id(account)}:{resource}"
+
+
+def resource_of(bucket: str, key: str | None = None) -> str:
+    """The ARN of a bucket, or of an object in it."""
+    return f"{S3_ARN}{bucket}" if key is None else f"{S3_ARN}{bucket}/{key}"
+
+
+def normalised(arn: str) -> str:
+    """An ARN in AWS's partition, also if it was written for ObjectIO."""
+    return "arn:aws:" + arn.removeprefix(_OBJECTIO) if arn.startswith(_OBJECTIO) else arn
+
+
+def names_of_account(account: str) -> frozenset[str]:
+    """All names by which a policy's principal may mean an account."""
+    before_iam = f"arn:aws:iam:::user/{account}"
+    return frozenset({account, before_iam, account_id(account), iam_arn(account, "root"), canonical_user_id(account)})
 
 
 def action_on(action: str, version_id: str | None) -> str:

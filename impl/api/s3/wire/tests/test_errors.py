@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 import impl.errors
 from impl import s3_errors
-from impl.api.s3.wire.error_responses import NODE_ERRORS, answer, error_xml
+from impl.api.s3.wire.error_responses import NODE_ERRORS, describe, error_xml
 from impl.errors import AmberioError
 from impl.s3_errors import S3Error
 
@@ -67,7 +67,7 @@ def test_every_error_of_the_node_has_a_code_and_status_of_s3(kind: type[AmberioE
     error.args = ("the text",)
     if isinstance(error, impl.errors.MethodNotAllowed):
         error.allowed = ("GET",)
-    reply = answer(error)
+    reply = describe(error)
     assert reply.code in S3_CODES
     assert 400 <= reply.status <= 507
     assert kind.retry_after_s is None or (reply.status == 503 and ("retry-after", "1") in reply.headers)
@@ -85,13 +85,13 @@ def test_an_error_of_an_unlisted_class_is_reported_as_its_nearest_base() -> None
     class NoQuorumOfArchives(impl.errors.NoQuorum):
         pass
 
-    assert answer(NoQuorumOfArchives("x")) == answer(impl.errors.NoQuorum("x"))
+    assert describe(NoQuorumOfArchives("x")) == describe(impl.errors.NoQuorum("x"))
 
 
 def test_the_cause_of_an_internal_error_is_not_disclosed() -> None:
     for error in (KeyError("secret"), AmberioError("secret"), impl.errors.ChecksumMismatch("secret")):
         assert b"secret" not in error_xml(error, "/", "r")
-        assert answer(error).status == 500
+        assert describe(error).status == 500
 
 
 S3_CODES = {kind.code for kind in S3} | {

@@ -8,9 +8,9 @@ from botocore.utils import check_dns_name
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.auth.canonical import canonical_path
+from impl.access.auth.signing import canonical_path
 from impl.api.s3.wire import names
-from impl.api.s3.wire.names import CopySource, Target
+from impl.api.s3.wire.names import CopySource, S3Resource
 from impl.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
 from impl.services.rules.bucket import check_bucket_name
 
@@ -29,7 +29,7 @@ def is_bucket(name: str) -> bool:
 
 @given(BUCKETS, KEYS, st.sampled_from(["", "/", "/~", "/!$&'()*,;=:@"]), PORTS)
 def test_a_key_comes_out_of_the_path_as_it_was_put_in(bucket: str, key: str, safe: str, port: str) -> None:
-    assert names.target(f"localhost{port}", f"/{bucket}/{quote(key, safe=safe)}", SUFFIXES) == Target(bucket, key)
+    assert names.target(f"localhost{port}", f"/{bucket}/{quote(key, safe=safe)}", SUFFIXES) == S3Resource(bucket, key)
 
 
 @given(BUCKETS, KEYS, st.sampled_from(SUFFIXES), PORTS, st.booleans())
@@ -37,7 +37,7 @@ def test_a_key_comes_out_of_a_bucket_host_as_it_was_put_in(
     bucket: str, key: str, suffix: str, port: str, shouted: bool
 ) -> None:
     host = f"{bucket}.{suffix}".upper() if shouted else f"{bucket}.{suffix}"
-    assert names.target(host + port, f"/{quote(key)}", SUFFIXES) == Target(bucket, key)
+    assert names.target(host + port, f"/{quote(key)}", SUFFIXES) == S3Resource(bucket, key)
 
 
 @given(BUCKETS, KEYS, st.sampled_from(["", "/"]), st.none() | st.text("0123456789abcdef+/=", min_size=1))
@@ -92,23 +92,23 @@ def test_names_that_s3_refuses(name: str) -> None:
 @pytest.mark.parametrize(
     "host, path, expected",
     [
-        ("s3.example.com", "/", Target()),
-        ("s3.example.com", "/abc", Target("abc")),
-        ("s3.example.com", "/abc/", Target("abc")),
-        ("s3.example.com", "/abc//", Target("abc", "/")),
-        ("s3.example.com", "/abc/a//../b/.", Target("abc", "a//../b/.")),
-        ("abc.s3.example.com", "/", Target("abc")),
-        ("abc.s3.example.com", "//x", Target("abc", "/x")),
-        ("a.bc.s3.example.com", "/x", Target("a.bc", "x")),
-        ("abc.s3.example.com.", "/x", Target("abc", "x")),
-        ("bs3.example.com", "/x", Target("bs3", "x")),
-        ("xs3.example.org", "/abc/x", Target("abc", "x")),
-        ("[::1]:9000", "/abc/x", Target("abc", "x")),
-        ("127.0.0.1", "/abc/x", Target("abc", "x")),
-        ("", "/abc/x", Target("abc", "x")),
+        ("s3.example.com", "/", S3Resource()),
+        ("s3.example.com", "/abc", S3Resource("abc")),
+        ("s3.example.com", "/abc/", S3Resource("abc")),
+        ("s3.example.com", "/abc//", S3Resource("abc", "/")),
+        ("s3.example.com", "/abc/a//../b/.", S3Resource("abc", "a//../b/.")),
+        ("abc.s3.example.com", "/", S3Resource("abc")),
+        ("abc.s3.example.com", "//x", S3Resource("abc", "/x")),
+        ("a.bc.s3.example.com", "/x", S3Resource("a.bc", "x")),
+        ("abc.s3.example.com.", "/x", S3Resource("abc", "x")),
+        ("bs3.example.com", "/x", S3Resource("bs3", "x")),
+        ("xs3.example.org", "/abc/x", S3Resource("abc", "x")),
+        ("[::1]:9000", "/abc/x", S3Resource("abc", "x")),
+        ("127.0.0.1", "/abc/x", S3Resource("abc", "x")),
+        ("", "/abc/x", S3Resource("abc", "x")),
     ],
 )
-def test_where_a_request_goes(host: str, path: str, expected: Target) -> None:
+def test_where_a_request_goes(host: str, path: str, expected: S3Resource) -> None:
     assert names.target(host, path, SUFFIXES) == expected
 
 
