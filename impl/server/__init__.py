@@ -1,1 +1,1 @@
-"""The program `python -m impl.server`: its command line, and how a node starts, joins, drains, reloads and stops."""
+"""The composition root (server.py, services.py), and the program `python -m impl.server` that runs it (main.py)."""

@@ -15,9 +15,9 @@ from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
+from impl.server.configuration import from_file
 from impl.server.main import node_environment, run, serve
 from impl.server.process import version
-from impl.server.start import from_cluster, from_file
 
 JOIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
@@ -198,6 +198,8 @@ def join(
     Files that the configuration names (access keys, TLS) must be on this machine, and relative paths start at the
     working directory. With --data, a copy of the configuration is kept there, so a later start needs no other node.
     """
+    from impl.server.joining import from_cluster
+
     tls = PeerTlsSettings(*peer_tls) if peer_tls else None
     own = from_cluster(url, node, data or [], secret_file=secret_file, peer_tls=tls, wait_s=wait)
     raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate)))

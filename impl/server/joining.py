@@ -12,14 +12,18 @@ import msgspec
 
 from impl.cli.http import call_internal_api
 from impl.cli.program import warn
+from impl.cluster.registry.agreement import agree
+from impl.cluster.registry.file import EveryDisk
 from impl.cluster.secret import Secret
 from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
+from impl.config.source import Errors
+from impl.config.tls import PeerTlsSettings, peer_context
 from impl.environment import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
-from impl.server.sharing import SECRET_VARIABLE, Shared, with_data
+from impl.server.configuration import SECRET_VARIABLE, NodeConfig, SharedConfig, check_files, wanted_cluster, with_data
 
 SCHEME: Final = "cluster://"
 COPY: Final = "joined.json"
@@ -42,9 +46,34 @@ class Joined(msgspec.Struct, frozen=True):
     """The settings of a joining node, and what it fetched. `notice` is set if an old copy had to be used."""
 
     settings: Settings
-    shared: Shared
+    shared: SharedConfig
     source: str
     notice: str = ""
+
+
+def from_cluster(
+    url: str,
+    node_id: str,
+    disks: Sequence[str],
+    *,
+    secret_file: Path | None,
+    peer_tls: PeerTlsSettings | None,
+    wait_s: float,
+) -> NodeConfig:
+    """A node that fetches its configuration from another one."""
+    secret = secret_of(os.environ, secret_file)
+    tls = peer_context(peer_tls, is_server=False) if peer_tls else None
+    joined = join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
+    settings = joined.settings
+    check_files(settings, Errors(joined.source))
+    me = settings.node(node_id)
+    seed = SeedRegistry(url, joined.shared.record)
+    agreed = agree(EveryDisk([disk.path for disk in me.disks]), seed, wanted_cluster(settings))
+    if disks:
+        keep(joined, me.disks[0].path)
+    if joined.notice:
+        agreed = msgspec.structs.replace(agreed, notice=joined.notice)
+    return NodeConfig(settings, me, agreed, joined.shared)
 
 
 def join(
@@ -129,7 +158,9 @@ def secret_of(environment: Mapping[str, str], file: Path | None) -> str:
     return text
 
 
-def _fetch(seeds: Sequence[Address], node_id: str, secret: Secret, tls: ssl.SSLContext | None, wait_s: float) -> Shared:
+def _fetch(
+    seeds: Sequence[Address], node_id: str, secret: Secret, tls: ssl.SSLContext | None, wait_s: float
+) -> SharedConfig:
     target = f"/internal/v1/cluster?node={quote(node_id, safe='')}"
     clock = RealClock()
     end_s = clock.monotonic_s() + wait_s
@@ -138,7 +169,7 @@ def _fetch(seeds: Sequence[Address], node_id: str, secret: Secret, tls: ssl.SSLC
         silent = []
         for seed in seeds:
             try:
-                return msgspec.json.decode(call_internal_api(seed, "GET", target, secret, tls), type=Shared)
+                return msgspec.json.decode(call_internal_api(seed, "GET", target, secret, tls), type=SharedConfig)
             except PeerError as error:
                 silent.append(str(error))
             except msgspec.DecodeError as error:
@@ -152,8 +183,8 @@ def _fetch(seeds: Sequence[Address], node_id: str, secret: Secret, tls: ssl.SSLC
         time.sleep(min(RETRY_S, left_s))
 
 
-def _read(copy: Path) -> Shared:
+def _read(copy: Path) -> SharedConfig:
     try:
-        return msgspec.json.decode(copy.read_bytes(), type=Shared)
+        return msgspec.json.decode(copy.read_bytes(), type=SharedConfig)
     except (OSError, msgspec.DecodeError) as error:
         raise ConfigError(f"{copy}: cannot be read: {error}; start again when a node of the cluster runs") from None

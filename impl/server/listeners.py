@@ -47,9 +47,9 @@ from impl.errors import NotReady
 from impl.node.startup.bootstrap import Uninitialised
 from impl.request_scope import DocumentBudget
 from impl.s3_errors import S3Error
-from impl.server.reloading import Reloads
+from impl.server.configuration import NodeConfig, tls_context
+from impl.server.process import Reloads
 from impl.server.server import Server
-from impl.server.start import NodeConfig, tls_context
 from impl.services.volumes.gateway import Gateway
 
 MONITORING: Final = (HEALTH, LIVE, READY, METRICS)

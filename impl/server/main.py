@@ -37,12 +37,10 @@ from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
 from impl.node.environment import NodeEnvironment
 from impl.server import logging as logs
-from impl.server.archive_marker import ArchiveMarker
+from impl.server.configuration import ArchiveMarker, NodeConfig
 from impl.server.listeners import SocketListeners
-from impl.server.reloading import Reloads
+from impl.server.process import RESTART, Reloads, StopSignals, first_of
 from impl.server.server import Environment, Server, start_server
-from impl.server.start import NodeConfig
-from impl.server.stopping import RESTART, StopSignals, first_of
 from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.storage.layout import DirectoryLock, replacement
 from impl.storage.reserve import RealSpace

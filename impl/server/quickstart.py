@@ -35,7 +35,7 @@ from impl.config.settings import Settings
 from impl.environment import RealClock
 from impl.errors import ConfigError
 from impl.host.progress import progress
-from impl.server.stopping import StopSignals
+from impl.server.process import StopSignals
 
 HOST: Final = "127.0.0.1"
 PORT: Final = 8080

@@ -2,7 +2,8 @@
 
 The program (main.py) and the simulator both call it, and differ only in their `Environment`. It builds the node
 (impl/node/runtime.py), the services on the node (services.py), the admin API, the routes and the background jobs. Each
-part gets what it depends on as constructor arguments, and nothing runs until all parts exist.
+part gets what it depends on as constructor arguments, and nothing runs until all parts exist. To add a background job,
+add it to `Server.jobs`.
 """
 
 import asyncio
@@ -54,11 +55,9 @@ from impl.node.runtime import NodeRuntime, build_node
 from impl.node.startup.bootstrap import Uninitialised
 from impl.node.startup.opening import open_node
 from impl.node.topology import addresses
-from impl.server.process import NodeProcess
-from impl.server.reloading import Reloads
+from impl.server.configuration import NodeConfig
+from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
-from impl.server.start import NodeConfig
-from impl.server.stopping import StopSignals, first_of
 from impl.services.admin.audit_log import AuditLog
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
@@ -216,7 +215,7 @@ class Server(Collector):
         def problems() -> Sequence[str]:
             return [*filter(None, (self._audit_log.trouble, *services.rotation.problems(), *durability.problems()))]
 
-        process = NodeProcess(
+        process = ServerProcess(
             self._config.shared.configuration,
             environment.reloads,
             environment.stop,

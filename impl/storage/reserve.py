@@ -10,7 +10,7 @@ import os
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -169,7 +169,12 @@ class FreeSpace(Collector):
         self.full = full
 
     def _look(self) -> frozenset[int]:
-        return frozenset(disk for disk, reserve in self._reserves.items() if reserve.is_full())
+        full = set()
+        for disk, reserve in self._reserves.items():
+            with suppress(OSError):  # its directory is gone: the store reports a failed disk
+                if reserve.is_full():
+                    full.add(disk)
+        return frozenset(full)
 
     def collect(self) -> Iterator[Metric]:
         """The metric families, for Prometheus."""

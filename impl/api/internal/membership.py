@@ -44,7 +44,7 @@ class DrainResponse(msgspec.Struct, frozen=True):
 
 
 class MembershipApi:
-    """`shared` makes what is sent to a joining node (impl/server/sharing.py), if that is in the `membership`.
+    """`shared` makes what is sent to a joining node (impl/server/configuration.py), if that is in the `membership`.
 
     `drainable` is this node. `in_flight` returns the number of requests in progress, including the current one.
     """

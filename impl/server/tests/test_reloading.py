@@ -15,7 +15,7 @@ from impl.access.keys_file import KeysFile
 from impl.config.file import load
 from impl.config.settings import Settings
 from impl.errors import ConfigError
-from impl.server.reloading import Reloads
+from impl.server.process import Reloads
 from impl.tests.waiting import WAIT_S
 
 NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/data/n1"}]}

@@ -9,7 +9,7 @@ from impl.cluster.registry.embedded import Wanted, record_of, understood
 from impl.config.file import settings_of
 from impl.errors import ConfigError
 from impl.protocol.placement import Site
-from impl.server.sharing import SECRET_VARIABLE, share, with_data
+from impl.server.configuration import SECRET_VARIABLE, share, with_data
 
 WANTED = Wanted("frontend", (Site("n1", "n1"), Site("n2", "n2")), 2, 2, 64)
 CLUSTER = understood(record_of(WANTED), WANTED)

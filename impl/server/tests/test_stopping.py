@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from impl.server.stopping import StopSignals
+from impl.server.process import StopSignals
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from impl.errors import AmberioError, ConfigError, DiskFailed, DiskFull, Interna
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
-from impl.storage.reserve import Reserve
+from impl.storage.reserve import FreeSpace, Reserve
 from impl.storage.sqlite import database
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
@@ -308,3 +308,9 @@ def test_a_full_disk_takes_what_a_retry_needs(small_disk: Path) -> None:
                 assert (await store.registers.apply(path, 1, again)).register.head == register.head
 
     asyncio.run(story())
+
+
+def test_the_check_of_free_space_skips_a_data_directory_that_is_gone(tmp_path: Path) -> None:
+    there = Reserve(tmp_path)
+    asyncio.run(FreeSpace({1: Reserve(tmp_path / "gone"), 2: there}).look())
+    assert there.free_bytes > 0

@@ -26,11 +26,9 @@ from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, PeerError
 from impl.node.environment import NodeEnvironment, OpenLogTier
 from impl.node.startup.bootstrap import Uninitialised
-from impl.server.reloading import Reloads
+from impl.server.configuration import NodeConfig, SharedConfig
+from impl.server.process import Reloads, StopSignals
 from impl.server.server import Environment, Server, start_server
-from impl.server.sharing import Shared
-from impl.server.start import NodeConfig
-from impl.server.stopping import StopSignals
 from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
@@ -261,7 +259,7 @@ class SimNode:
 
     async def _start(self, now: _Incarnation, is_new: bool) -> Server:
         settings = self.settings
-        config = NodeConfig(settings, settings.node(self.name), Agreed(self._table, is_new), Shared(b"", {}))
+        config = NodeConfig(settings, settings.node(self.name), Agreed(self._table, is_new), SharedConfig(b"", {}))
         environment = Environment(
             node=self._environment(is_new),
             listeners=now,

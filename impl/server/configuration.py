@@ -1,0 +1,180 @@
+"""What a server starts from: its checked settings, the record of its cluster, and what it sends to joining nodes."""
+
+import os
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from impl.access.keys_file import read as read_keys
+from impl.background import Job
+from impl.bodies.codec import check_codes
+from impl.cluster.registry.agreement import Agreed, agree, registry_of
+from impl.cluster.registry.embedded import Cluster, Wanted, recorded
+from impl.cluster.registry.file import EveryDisk
+from impl.config.cluster import NodeSettings
+from impl.config.file import Tree, examine, load, read_tree
+from impl.config.secret_values import without_secrets
+from impl.config.settings import Settings
+from impl.config.source import Errors
+from impl.config.tls import peer_context, server_context
+from impl.environment import RealDisk
+from impl.errors import ConfigError
+from impl.protocol.membership import Member, Membership
+from impl.protocol.placement import Site
+from impl.storage.layout import NEEDS_ARCHIVE
+
+SECRET_VARIABLE: Final = "AMBERIO_SECRET"
+"""The environment variable with the cluster's secret, which a joining node must already have."""
+
+
+class SharedConfig(msgspec.Struct, frozen=True):
+    """What a joining node gets: the cluster's record, as the registry has it, and the configuration as a tree.
+
+    Each secret is replaced by the name of a variable that must be in the joining node's environment. `routes` is left
+    out, as it describes one node's own way to the others, and so is the address of the registry. Files that the
+    configuration names (access keys, TLS) must be on the joining node's own disk.
+    """
+
+    record: bytes
+    configuration: dict[str, object]
+
+    def with_members(self, membership: Membership) -> "SharedConfig":
+        """The same with an entry for each added node that the configuration lacks."""
+        cluster = self.configuration["initial_cluster"]
+        assert isinstance(cluster, dict)
+        kept = [node for node in cluster["nodes"] if not node.get("added") or node["node_id"] in membership.present]
+        lacking = set(membership.present).difference(node["node_id"] for node in kept)
+        added = [_entry(member) for member in membership.members if member.node in lacking and member.address]
+        return SharedConfig(self.record, self.configuration | {"initial_cluster": cluster | {"nodes": [*kept, *added]}})
+
+
+class NodeConfig(msgspec.Struct, frozen=True):
+    """A node to run: its identity, its cluster, and what it sends to joining nodes.
+
+    `reread` reads the configuration again; None if there is no file.
+    """
+
+    settings: Settings
+    me: NodeSettings
+    agreed: Agreed
+    shared: SharedConfig
+    reread: Callable[[], Settings] | None = None
+
+
+def from_file(config: Path, node_id: str | None) -> NodeConfig:
+    """A node with a configuration file."""
+    file = config.absolute()
+    tree = read_tree(file)
+    settings, me = _checked(tree, file, node_id)
+    agreed = agree(
+        EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), wanted_cluster(settings)
+    )
+    return NodeConfig(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
+
+
+def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:
+    """The settings of the cluster and of one node; without an id, of its only node.
+
+    Raises ConfigError with all errors, both in the configuration and in the files that it names.
+    """
+    settings, errors = examine(tree, os.environ, file.name, file)
+    errors.gather(lambda: settings.node(node_id))
+    check_files(settings, errors)
+    return settings, settings.node(node_id)
+
+
+def check_files(settings: Settings, errors: Errors) -> None:
+    """Check the files and libraries that the settings name, and raise ConfigError with all errors so far."""
+    errors.gather(lambda: read_keys(settings.s3.credentials_file))
+    errors.gather(lambda: check_codes(settings.bodies))
+    if settings.tls is not None and settings.tls.certificate_file.name and settings.tls.key_file.name:
+        errors.gather(lambda: tls_context(settings))
+    if (peer_tls := settings.peer_tls) is not None and all(file.name for file in msgspec.structs.astuple(peer_tls)):
+        errors.gather(lambda: peer_context(peer_tls, is_server=True))
+    errors.raise_any()
+
+
+def tls_context(settings: Settings) -> ssl.SSLContext:
+    """The context for clients; raises ConfigError."""
+    if settings.tls is None:
+        raise ConfigError("tls is missing, but this node serves TLS; restart it to end that")
+    return server_context(settings.tls)
+
+
+def wanted_cluster(settings: Settings) -> Wanted:
+    return Wanted(
+        namespace=settings.registry.namespace,
+        sites=tuple(
+            Site(node.node_id, node.rack, sum(disk.weight for disk in node.disks))
+            for node in settings.nodes
+            if not node.is_added
+        ),
+        factor=settings.replication.factor,
+        min_write_replicas=settings.replication.min_write_replicas,
+        total_slots=settings.replication.total_slots,
+    )
+
+
+def _entry(member: Member) -> dict[str, object]:
+    for_nodes = {"peer_bind_addr": member.peer_address} if member.peer_address else {}
+    disks = [{"path": f"amberio-data-{member.node}"}]
+    return {"node_id": member.node, "added": True, "bind_addr": member.address, "disks": disks, **for_nodes}
+
+
+def share(cluster: Cluster, tree: Tree) -> SharedConfig:
+    """What a node with this configuration sends to joining nodes."""
+    own = {"registry": {"namespace": cluster.wanted.namespace}, "auth": {"cluster_secret": f"${{{SECRET_VARIABLE}}}"}}
+    configuration = without_secrets({name: part for name, part in tree.items() if name not in ("routes", *own)})
+    assert isinstance(configuration, dict)
+    return SharedConfig(recorded(cluster), configuration | own)
+
+
+def with_data(configuration: Mapping[str, object], me: NodeSettings, directories: Sequence[str]) -> dict[str, object]:
+    """The configuration with other directories for one node's disks. Raises ConfigError if their number is wrong."""
+    if len(directories) != len(me.disks) and not me.is_added:
+        raise ConfigError(
+            f"--data is given {len(directories)} times but node {me.node_id} has {len(me.disks)} "
+            f"disk{'s' if len(me.disks) > 1 else ''}; give one directory for each"
+        )
+    changed: dict[str, object] = msgspec.json.decode(msgspec.json.encode(configuration))
+    cluster = changed["initial_cluster"]
+    assert isinstance(cluster, dict)
+    for node in cluster["nodes"]:
+        if node["node_id"] == me.node_id:
+            if len(directories) != len(me.disks):
+                node["disks"] = [{} for _ in directories]
+            for disk, directory in zip(node["disks"], directories, strict=True):
+                disk["path"] = directory
+    return changed
+
+
+class ArchiveMarker(Job):
+    """Keeps a node from starting without its archive once that may hold the only copy of some bodies.
+
+    Without the archive, reads of such objects would fail. Worse, a new version of one would not bring the old body back
+    first, and would replace it in the archive when that is configured again. Raises ConfigError.
+    """
+
+    def __init__(self, settings: Settings, me: NodeSettings) -> None:
+        self._settings = settings
+        self._files = [disk.path / NEEDS_ARCHIVE for disk in me.disks]
+        if settings.archive.kind == "none" and (found := [str(file) for file in self._files if file.exists()]):
+            raise ConfigError(
+                "no archive is configured, but this node has run with eviction or init_scan, so one may have the only "
+                "copy of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, "
+                f"if you need none of those bodies, remove {' and '.join(found)}"
+            )
+
+    def start(self) -> None:
+        """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
+        archive = self._settings.archive
+        if archive.kind != "none" and (archive.evict_above_bytes or self._settings.init_scan.enabled):
+            for file in self._files:
+                with suppress(OSError):
+                    if not file.exists():
+                        RealDisk().write_durably(file, [b"Some bodies of this node may be in the archive only.\n"])
