@@ -2,17 +2,16 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 import structlog
 
 from impl.cluster import wire
-from impl.cluster.dialling import Dialled
 from impl.cluster.endpoint import Endpoint
-from impl.cluster.handshake import Dialling, Hello, LinkRefused
+from impl.cluster.handshake import Dialling, Hello, LinkRefused, Seals
 from impl.cluster.link import Link
 from impl.cluster.liveness import PeerStatus
-from impl.cluster.wire import Frame, Kind
+from impl.cluster.wire import Frame, FrameKind, record
 from impl.errors import AmberioError, DiskFull, NeverWritten, Overloaded, PeerError
 from impl.protocol.messages import Failure
 
@@ -25,6 +24,7 @@ HANDSHAKE_S: Final = 2.0
 RECONNECT_FIRST_S: Final = 0.02
 RECONNECT_MOST_S: Final = 1.0
 
+T = TypeVar("T")
 OnResponse = Callable[[Frame | AmberioError], None]
 
 log = structlog.get_logger(__name__)
@@ -47,10 +47,10 @@ class Channel:
         self._taken_bytes = 0
         self._last_id = 0
         self._asked_s = 0.0
-        self.fault = "it was not dialled yet"
+        self.last_error = "it was not dialled yet"
         self.has_refused = False
 
-    def ask(self, kind: Kind, payload: bytes, deadline_s: float, on_response: OnResponse) -> int | None:
+    def ask(self, kind: FrameKind, payload: bytes, deadline_s: float, on_response: OnResponse) -> int | None:
         """Send a request and return its id. If it cannot be sent, pass the error to `on_response` and return None."""
         link = self._link
         if link is None:
@@ -63,23 +63,23 @@ class Channel:
         self._pending[request_id] = (deadline_s, on_response)
         if link.received_s >= self._asked_s:
             self._asked_s = self._endpoint.clock.monotonic_s()
-        if kind is not Kind.PUT_PART:
+        if kind is not FrameKind.PUT_PART:
             link.send(kind, request_id, payload)
         return request_id
 
     async def converse(
-        self, kind: Kind, payload: bytes, timeout_s: float, chunks: Sequence[bytes | memoryview] = ()
+        self, kind: FrameKind, payload: bytes, timeout_s: float, chunks: Sequence[bytes | memoryview] = ()
     ) -> Frame:
         """Send a request and wait for the frame that answers it. Raises AmberioError."""
         response: asyncio.Future[Frame | AmberioError] = asyncio.get_running_loop().create_future()
 
-        def settle(received: Frame | AmberioError) -> None:
+        def resolve(received: Frame | AmberioError) -> None:
             if not response.done():
                 response.set_result(received)
 
         link = self._link
-        request_id = self.ask(kind, payload, self._endpoint.clock.monotonic_s() + timeout_s, settle)
-        if kind is Kind.PUT_PART and request_id is not None and link is not None:
+        request_id = self.ask(kind, payload, self._endpoint.clock.monotonic_s() + timeout_s, resolve)
+        if kind is FrameKind.PUT_PART and request_id is not None and link is not None:
             sending = asyncio.ensure_future(link.send_part(kind, request_id, payload, chunks))
             # a node that stops reading must not hold the part for longer than the answer may take
             await asyncio.wait((sending, response), return_when=asyncio.FIRST_COMPLETED)
@@ -88,11 +88,15 @@ class Channel:
         received = await response
         if isinstance(received, AmberioError):
             raise received
-        if received[0] is Kind.FAILED:
-            raise _as_error(self._node, wire.decode_failure(received[2]))
+        if received[0] is FrameKind.FAILED:
+            raise _as_error(self._node, wire.decode(received[2], type=Failure))
         return received
 
-    def notify(self, kind: Kind, payload: bytes) -> None:
+    async def call(self, kind: FrameKind, request: object, response_type: type[T], timeout_s: float) -> T:
+        """`converse`, with the request encoded and the response decoded."""
+        return wire.decode((await self.converse(kind, wire.encode(request), timeout_s))[2], type=response_type)
+
+    def notify(self, kind: FrameKind, payload: bytes) -> None:
         """Send a message that needs no answer, if there is a connection."""
         if self._link is not None:
             self._link.send(kind, 0, payload)
@@ -127,7 +131,7 @@ class Channel:
             # answering one request may have ended others
             waiting = self._pending.pop(request_id, None)
             if waiting is not None:
-                self._answer(waiting[1], PeerError(f"{self._node} did not answer in time"))
+                self._respond(waiting[1], PeerError(f"{self._node} did not answer in time"))
 
     def ping(self, now_s: float) -> None:
         """Ping the node, or close the connection if it has been silent for too long."""
@@ -141,7 +145,7 @@ class Channel:
         if now_s - link.received_s > SILENCE_S[self._name] and not is_taking:
             link.close("it is silent")
             return
-        link.send(Kind.PING, 0, self._endpoint.liveness.pulse())
+        link.send(FrameKind.PING, 0, self._endpoint.liveness.pulse())
 
     def is_back(self) -> None:
         """The node has just dialled this one: if a redial is pending, dial now."""
@@ -177,15 +181,15 @@ class Channel:
             try:
                 link = await self._dial()
             except LinkRefused as refused:
-                self.fault, self.has_refused = str(refused), True
+                self.last_error, self.has_refused = str(refused), True
                 self._endpoint.refusals.add("cannot link to a node", self._node, refused)
             except (OSError, AmberioError, TimeoutError) as error:
                 self.has_refused = not isinstance(error, TimeoutError)
                 # health checks report the fault to any client, so it must not contain addresses
-                self.fault = str(error) if isinstance(error, PeerError) else "it cannot be reached"
+                self.last_error = str(error) if isinstance(error, PeerError) else "it cannot be reached"
                 log.debug("cannot reach node", peer=self._node, channel=self._name, error=str(error) or repr(error))
             except Exception:  # whatever it was, the next attempt may succeed
-                self.fault = "it cannot be reached"
+                self.last_error = "it cannot be reached"
                 log.exception("cannot reach node", peer=self._node, channel=self._name)
             else:
                 log.info("connected", peer=self._node, channel=self._name)
@@ -241,15 +245,15 @@ class Channel:
         return link
 
     def _received(self, link: Link, received: Frame) -> None:
-        if received[0] is Kind.PONG:
+        if received[0] is FrameKind.PONG:
             self._endpoint.liveness.receive(received[2])
         waiting = self._pending.pop(received[1], None)
         if waiting is not None:  # else it is late: the request has already failed
-            self._answer(waiting[1], received)
+            self._respond(waiting[1], received)
 
     def _gone(self, link: Link, reason: str) -> None:
         log.info("connection lost", peer=self._node, channel=self._name, reason=reason)
-        self._link, self.fault = None, f"the connection is gone: {reason}"
+        self._link, self.last_error = None, f"the connection is gone: {reason}"
         self._endpoint.liveness.lost(self._node)
         self._lost.set()
         self._fail_all(reason)
@@ -257,9 +261,9 @@ class Channel:
     def _fail_all(self, reason: str) -> None:
         pending, self._pending = self._pending, {}
         for _, on_response in pending.values():
-            self._answer(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
+            self._respond(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
 
-    def _answer(self, on_response: OnResponse, answer: Frame | AmberioError) -> None:
+    def _respond(self, on_response: OnResponse, answer: Frame | AmberioError) -> None:
         """Pass on an answer or error; a caller that fails on it must not keep others from theirs."""
         try:
             on_response(answer)
@@ -278,3 +282,56 @@ def _as_error(node: str, failure: Failure) -> AmberioError:
     kinds: dict[str, Any] = {"disk_full": DiskFull, "overloaded": Overloaded, "not_found": NeverWritten}
     error: AmberioError = kinds.get(failure.reason, PeerError)(f"{node}: {failure.detail}")
     return error
+
+
+RESPONSE_BYTES_MAX: Final = 8192
+
+
+class Dialled(asyncio.Protocol):
+    """Requests a link. `done` resolves once the other end has proved that it knows the secret, or fails with an error.
+
+    The errors are LinkRefused and PeerError.
+    """
+
+    def __init__(self, dialling: Dialling, host: str) -> None:
+        self.done: asyncio.Future[tuple[Hello, Seals]] = asyncio.get_running_loop().create_future()
+        self.leftover = b""
+        self.transport: asyncio.Transport
+        self._dialling = dialling
+        self._host = host
+        self._is_connected = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)  # uvloop's own class, which is not asyncio's
+        self._is_connected = True
+        self.transport.write(self._dialling.request(self._host))
+
+    def data_received(self, data: bytes) -> None:
+        self.leftover += data
+        if self.done.done():
+            return
+        head, end, leftover = self.leftover.partition(b"\r\n\r\n")
+        if not end:
+            if len(self.leftover) > RESPONSE_BYTES_MAX:
+                self.done.set_exception(PeerError(f"its answer has no end after {RESPONSE_BYTES_MAX} bytes"))
+            return
+        self.leftover = leftover
+        try:
+            self.done.set_result(self._dialling.answered(head))
+        except LinkRefused as refused:
+            self.done.set_exception(refused)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if not self.done.done():
+            self.done.set_exception(PeerError("it closed the connection during the handshake"))
+
+    def confirm(self, seals: Seals) -> None:
+        """Prove to the other end that this greeting is not a replay; only then does it open the link."""
+        self.transport.write(record(seals.sending, b""))
+
+    def abandon(self) -> None:
+        """Drop the connection, as it is no longer needed."""
+        if self.done.done() and not self.done.cancelled():
+            self.done.exception()  # mark a late error as retrieved
+        if self._is_connected:
+            self.transport.abort()

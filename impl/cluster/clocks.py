@@ -20,7 +20,7 @@ READING_LIFETIME_S: Final = 10.0
 """For how long the time in a ping counts towards the quorum's."""
 LOG_ABOVE_S: Final = 60.0
 LOG_EVERY_S: Final = 60.0
-FAULT_ABOVE_S: Final = 15 * 60.0
+ERROR_ABOVE_S: Final = 15 * 60.0
 """Beyond this, no request signed with the right time is accepted (`SKEW_S` of impl/access/auth/verifier.py)."""
 
 log = structlog.get_logger(__name__)
@@ -70,10 +70,10 @@ class Clocks(Collector):
         ]
         return quorum_time(self._clock.now_ms(), others_ms, len(self._others) + 1)
 
-    def fault(self) -> str | None:
+    def error(self) -> str | None:
         """Why this node accepts no signed request, if its clock is the reason."""
         behind_s = self.behind_s
-        if abs(behind_s) <= FAULT_ABOVE_S:
+        if abs(behind_s) <= ERROR_ABOVE_S:
             return None
         how = "behind" if behind_s > 0 else "ahead of"
         return f"its clock is {abs(behind_s):.0f} s {how} those of most nodes, so it refuses signed requests; set it"

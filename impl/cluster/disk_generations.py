@@ -14,7 +14,7 @@ from typing import Protocol
 from impl.cluster.handshake import LinkRefused
 
 
-class Known(Protocol):
+class DiskGenerationStore(Protocol):
     """What a node's disks know of lives (impl/storage/records.py)."""
 
     @property
@@ -29,7 +29,7 @@ class Known(Protocol):
 class DiskGenerations:
     """The lives of this node and the others. A node that is still asking others for its own life has none."""
 
-    def __init__(self, known: Known, is_asking: bool = False) -> None:
+    def __init__(self, known: DiskGenerationStore, is_asking: bool = False) -> None:
         self._known = known
         self._is_asking = is_asking
 

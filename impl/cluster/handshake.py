@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/6, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/7, its Hello and a proof
     answerer -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the answerer trust it
 
@@ -16,16 +16,16 @@ that there is TLS between nodes (`peer_tls`).
 
 import hmac
 from collections.abc import Collection, Mapping
-from typing import Final, Literal
+from typing import Final, Literal, get_args
 
 import msgspec
 
-from impl.cluster.seal import Seal
 from impl.cluster.secret import Secret
+from impl.cluster.wire import Seal
 from impl.errors import Unauthorised
 
 TARGET: Final = "/internal/v1/rpc"
-PROTOCOL: Final = "amberio-rpc/6"
+PROTOCOL: Final = "amberio-rpc/7"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
 REFUSAL: Final = b"x-amberio-refusal"
@@ -40,18 +40,7 @@ Reason = Literal[
     "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"
 ]
 """Why a link is refused or ended; the label of amberio_link_refusals_total."""
-REASONS: Final[tuple[Reason, ...]] = (
-    "version",
-    "secret",
-    "cluster",
-    "name",
-    "address",
-    "settings",
-    "disk_generation",
-    "starting",
-    "silence",
-    "forged",
-)
+REASONS: Final[tuple[Reason, ...]] = get_args(Reason)
 
 
 class LinkRefused(Unauthorised):

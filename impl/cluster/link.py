@@ -10,10 +10,10 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.cluster import epochs
+from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Seals
-from impl.cluster.wire import BadFrame, Forged, Frame, Frames, Kind, frame, records
+from impl.cluster.wire import BadFrame, Forged, Frame, FrameDecoder, FrameKind, frame, records
 
 QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
 """Bytes that may be queued for a node that does not read; beyond that, the connection is closed."""
@@ -43,7 +43,7 @@ class Link(asyncio.Protocol):
         self._on_frame = on_frame
         self._on_lost = on_lost
         self._seal = seals.sending
-        self._frames = Frames(seals.receiving)
+        self._frames = FrameDecoder(seals.receiving)
         self._out: list[bytes] = []
         self._is_scheduled = False
         self._written_bytes = 0
@@ -62,20 +62,22 @@ class Link(asyncio.Protocol):
         if leftover:
             self.data_received(leftover)
 
-    def send(self, kind: Kind, request_id: int, payload: bytes) -> None:
+    def send(self, kind: FrameKind, request_id: int, payload: bytes) -> None:
         """Queue a frame, sent together with others of this iteration of the event loop; dropped if the link is gone."""
         if not self.is_open:
             return
         if self._sent_epoch != self._endpoint.epoch and self._endpoint.epochs is not None:
             self._sent_epoch = self._endpoint.epoch
-            self.send(Kind.EPOCH, 0, epochs.encode(self._endpoint.epochs.current))
+            self.send(FrameKind.EPOCH, 0, wire.encode(self._endpoint.epochs.current))
         self._counters.sent[kind] += 1
         self._out.append(frame(kind, request_id, payload))
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._flush)
 
-    async def send_part(self, kind: Kind, request_id: int, header: bytes, chunks: Sequence[bytes | memoryview]) -> None:
+    async def send_part(
+        self, kind: FrameKind, request_id: int, header: bytes, chunks: Sequence[bytes | memoryview]
+    ) -> None:
         """Send a frame and the part that follows it, as fast as the other side reads; other frames wait."""
         async with self._part_turn:
             self.send(kind, request_id, header)
@@ -101,7 +103,7 @@ class Link(asyncio.Protocol):
 
     @property
     def is_stale(self) -> bool:
-        """Was the last frame sent in an earlier epoch than this node is in? (epochs.py)"""
+        """Was the last frame sent in an earlier epoch than this node is in? (see `Epochs`)"""
         return self._received_epoch < self._endpoint.epoch
 
     @property
@@ -163,7 +165,7 @@ class Link(asyncio.Protocol):
                     return
                 self.has_received, self.received_s = True, now_s
                 self._counters.received[received[0]] += 1
-                if received[0] is Kind.EPOCH:
+                if received[0] is FrameKind.EPOCH:
                     self._enter(received[2])
                 else:
                     self._on_frame(self, received)
@@ -175,7 +177,7 @@ class Link(asyncio.Protocol):
             self.close(f"it does not speak our protocol: {error}")
 
     def _enter(self, payload: bytes) -> None:
-        membership = epochs.decode(payload)
+        membership = wire.decode_membership(payload)
         self._received_epoch = membership.epoch
         if self._endpoint.epochs is not None:
             self._endpoint.epochs.enter(membership)

@@ -15,7 +15,7 @@ from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Greeting, LinkRefused, Seals, greet, refusal
 from impl.cluster.link import Link
-from impl.cluster.wire import Frame, Kind
+from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError
 
 CONFIRM_S: Final = 5.0
@@ -106,12 +106,12 @@ class PeerListener:
             if dialler.node == node and dialler.disk_generation < disk_generation:
                 link.close(f"it is of life {dialler.disk_generation}, and {node} is in its life {disk_generation}")
 
-    def report_marks(self) -> None:
-        """Report how far this node's disks have come to all nodes that count its votes, ahead of those (marks.py)."""
+    def report_watermarks(self) -> None:
+        """Report the watermarks to all nodes that count this one's votes, ahead of those votes."""
         pulse = self._endpoint.liveness.pulse()
         for link, dialler in self._links.items():
             if dialler.channel == "control":
-                link.send(Kind.PONG, 0, pulse)
+                link.send(FrameKind.PONG, 0, pulse)
 
     def close(self, reason: str = "this node stops") -> None:
         """Close all links."""
@@ -123,16 +123,16 @@ class PeerListener:
     def respond_uninitialised(self, link: Link, received: Frame) -> None:
         """Answer the requests that an uninitialised node may send."""
         kind, request_id, payload, _ = received
-        if kind is Kind.PING:  # ignore its view of the cluster: it does not serve
-            link.send(Kind.PONG, request_id, self._endpoint.liveness.pulse())
-        elif kind is Kind.ASK_DISK_GENERATION:
-            node = wire.decode_ask_disk_generation(payload).node
+        if kind is FrameKind.PING:  # ignore its view of the cluster: it does not serve
+            link.send(FrameKind.PONG, request_id, self._endpoint.liveness.pulse())
+        elif kind is FrameKind.ASK_DISK_GENERATION:
+            node = wire.decode(payload, type=str)
             disk_generation = wire.DiskGeneration(
                 self._disk_generations.of(node),
-                dict(self._endpoint.liveness.marks_of(node)),
+                dict(self._endpoint.liveness.watermarks_of(node)),
                 not self._is_uninitialised,
             )
-            link.send(Kind.DISK_GENERATION, request_id, wire.encode(disk_generation))
+            link.send(FrameKind.RESPONSE, request_id, wire.encode(disk_generation))
         else:
             raise wire.BadFrame(f"a {kind.name} of an uninitialised node")
 

@@ -2,8 +2,8 @@
 
 Two nodes may disagree, and a node that is reported down may be working, so callers must stay correct when this is
 wrong. Quorums decide what counts (impl/protocol). The rules are in impl/protocol/liveness.py; this module connects them
-to the clock and to the pings on the links. Pings also carry the high-water marks of disks (marks.py). Those do matter
-for safety, and are only passed on here.
+to the clock and to the pings on the links. Pings also carry the high-water marks of disks (watermarks.py). Those do
+matter for safety, and are only passed on here.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -13,7 +13,7 @@ import msgspec
 
 from impl.cluster import wire
 from impl.cluster.clocks import Clocks
-from impl.cluster.marks import Marks
+from impl.cluster.watermarks import Watermarks
 from impl.environment import Clock
 from impl.protocol.liveness import Health, IndirectProbe, LivenessView
 
@@ -32,15 +32,15 @@ class Liveness:
 
     def __init__(
         self,
-        hello: wire.Hello,
+        hello: wire.Sender,
         others: Collection[str],
         clock: Clock,
-        marks: Marks | None = None,
+        watermarks: Watermarks | None = None,
         has_failed_disk: Callable[[], bool] = bool,
     ) -> None:
         self._subscribers: list[Callable[[], None]] = []
         self._has_failed_disk = has_failed_disk
-        self._marks = marks
+        self._watermarks = watermarks
         self._hello = hello
         self._clock = clock
         self._view = LivenessView(hello.node, hello.incarnation, others)
@@ -53,8 +53,8 @@ class Liveness:
         self._others = frozenset(others)
         self._view.follow(others)
         self.clocks.follow(serving)
-        if self._marks is not None:
-            self._marks.follow(others)
+        if self._watermarks is not None:
+            self._watermarks.follow(others)
 
     # -- for choosing a node
 
@@ -109,18 +109,18 @@ class Liveness:
 
     def pulse(self) -> bytes:
         """The payload of a ping or of its answer."""
-        marks = self._marks.all() if self._marks is not None else {}
-        return wire.encode(wire.Pulse(self._hello, self._view.rumours(), marks, self._clock.now_ms()))
+        watermarks = self._watermarks.all() if self._watermarks is not None else {}
+        return wire.encode(wire.Pulse(self._hello, self._view.rumours(), watermarks, self._clock.now_ms()))
 
-    def marks_of(self, node_id: str) -> Mapping[str, int]:
+    def watermarks_of(self, node_id: str) -> Mapping[str, int]:
         """The known high-water marks of another node's disks."""
-        return self._marks.of(node_id) if self._marks is not None else {}
+        return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
     def receive(self, payload: bytes) -> None:
         """Process a ping from another node, or the answer to one. Raises msgspec.DecodeError."""
-        pulse = wire.decode_pulse(payload)
-        if self._marks is not None:
-            self._marks.merge(pulse.hello.node, pulse.marks)
+        pulse = wire.decode(payload, type=wire.Pulse)
+        if self._watermarks is not None:
+            self._watermarks.merge(pulse.hello.node, pulse.watermarks)
         self.clocks.received(pulse.hello.node, pulse.time_ms)
         now_s = self._clock.monotonic_s()
         if pulse.hello.node in self._others:

@@ -17,7 +17,7 @@ from impl.cluster import wire
 from impl.cluster.channel import PING_S, Channel
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.liveness import PeerStatus
-from impl.cluster.wire import Frame, Kind
+from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError, PeerError
 from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.liveness import VOUCH_S, IndirectProbe
@@ -104,7 +104,7 @@ class Peers:
         payload = wire.encode(request)
         deadline_s = self._clock.monotonic_s() + timeout_s
         for node in nodes:
-            self._control[node].ask(Kind.ASK, payload, deadline_s, partial(_replied, on_reply, node))
+            self._control[node].ask(FrameKind.ASK, payload, deadline_s, partial(_replied, on_reply, node))
 
     async def ask(self, node: str, request: Request, timeout_s: float) -> Reply | AmberioError:
         """Send a request to one node, and wait for its answer."""
@@ -120,28 +120,28 @@ class Peers:
     async def put_part(self, node: str, slot: int, digest: str, chunks: Sequence[bytes], timeout_s: float) -> None:
         """Store a part on a node; returns when it is on disk there. Raises DiskFull, PeerError."""
         header = wire.PartHeader(slot, digest, sum(map(len, chunks)))
-        await self._bulk[node].converse(Kind.PUT_PART, wire.encode(header), timeout_s, chunks)
+        await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
         """The bytes of a part as a node sent them, not yet checked. Raises NeverWritten, PeerError."""
         header = wire.PartHeader(slot, digest, 0)
-        return (await self._bulk[node].converse(Kind.GET_PART, wire.encode(header), timeout_s))[3]
+        return (await self._bulk[node].converse(FrameKind.GET_PART, wire.encode(header), timeout_s))[3]
 
     async def put_shard(self, node: str, header: wire.PartHeader, chunks: Sequence[bytes], timeout_s: float) -> str:
         """Like `put_part`; returns the node's trace event."""
-        response = await self._bulk[node].converse(Kind.PUT_PART, wire.encode(header), timeout_s, chunks)
-        return wire.decode_stored(response[2]).event
+        response = await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
+        return wire.decode(response[2], type=str)
 
     async def get_shard(self, node: str, slot: int, name: str, timeout_s: float) -> tuple[str, list[bytes]]:
         """Like `get_part`; returns the seal that the node vouches for, and the file."""
         response = await self._bulk[node].converse(
-            Kind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
+            FrameKind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
         )
-        return wire.decode_part(response[2]).digest, response[3]
+        return wire.decode(response[2], type=wire.PartHeader).digest, response[3]
 
     async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
         """Send a call, and return its answer; a brief one does not wait behind parts. Raises PeerError."""
-        return (await (self._control if is_brief else self._bulk)[node].converse(Kind.SHARDS, payload, timeout_s))[2]
+        return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
     def distrust(self, node: str, reason: str) -> None:
         """Hang up after a part did not match its digest: nodes verify what they send, so it was altered on the way."""
@@ -149,65 +149,60 @@ class Peers:
 
     async def scan(self, node: str, scan: wire.Scan, timeout_s: float) -> Rows:
         """A node's own registers in a range of paths, without bodies; raises PeerError."""
-        response = await self._bulk[node].converse(Kind.SCAN, wire.encode(scan), timeout_s)
-        return wire.decode_rows(response[2])
+        return await self._bulk[node].call(FrameKind.SCAN, scan, Rows, timeout_s)
 
     async def at(self, node: str, paths: list[str], timeout_s: float) -> Rows:
         """A node's own registers of these paths, without bodies; of tombstones only the ballots. Raises PeerError."""
-        response = await self._bulk[node].converse(Kind.AT, wire.encode(wire.At(paths)), timeout_s)
-        return wire.decode_rows(response[2])
+        return await self._bulk[node].call(FrameKind.AT, paths, Rows, timeout_s)
 
     async def lacking(self, node: str, deletions: Sequence[tuple[str, Ballot]], timeout_s: float) -> list[str]:
         """The paths of those deletions that a node has not accepted, at these ballots; raises PeerError."""
-        payload = wire.encode(wire.Deletions(list(deletions)))
-        return wire.decode_lacking((await self._bulk[node].converse(Kind.HAVE, payload, timeout_s))[2]).paths
+        return await self._bulk[node].call(FrameKind.HAVE, list(deletions), list[str], timeout_s)
 
     async def digests(self, node: str, timeout_s: float) -> dict[int, int]:
         """The digest of each of a node's slots in which something is accepted; raises PeerError."""
-        response = await self._bulk[node].converse(Kind.DIGESTS, b"", timeout_s)
-        return wire.decode_digests(response[2]).digests
+        return await self._bulk[node].call(FrameKind.DIGESTS, None, dict[int, int], timeout_s)
 
     async def accepted(
         self, node: str, slots: list[int], after: str | None, limit: int, timeout_s: float
     ) -> AcceptedPage:
         """What a node has accepted in these slots, of its next `limit` registers after a path; raises PeerError."""
-        payload = wire.encode(wire.Accepted(slots, after, limit))
-        response = await self._bulk[node].converse(Kind.ACCEPTED, payload, timeout_s)
-        return wire.decode_ballots(response[2])
+        return await self._bulk[node].call(
+            FrameKind.ACCEPTED, wire.AskAccepted(slots, after, limit), AcceptedPage, timeout_s
+        )
 
     def report_archived(self, nodes: Sequence[str], archived: Archived) -> None:
         """Send each of `nodes` a message that needs no answer; unreachable nodes miss it."""
         payload = wire.encode(archived)
         for node in nodes:
-            self._control[node].notify(Kind.ARCHIVED, payload)
+            self._control[node].notify(FrameKind.ARCHIVED, payload)
 
     def report_chosen(self, node: str, deletions: list[tuple[str, Ballot]]) -> None:
         """Report to a node which deletions a write quorum has accepted; if unreachable, it finds out by itself."""
-        self._control[node].notify(Kind.CHOSEN, wire.encode(wire.Deletions(deletions)))
+        self._control[node].notify(FrameKind.CHOSEN, wire.encode(deletions))
 
     def report_refused(self, nodes: Sequence[str], refused: Refused) -> None:
         """Report to each of `nodes` what the archive refuses; unreachable nodes find out by themselves."""
         payload = wire.encode(refused)
         for node in nodes:
-            self._control[node].notify(Kind.REFUSED, payload)
+            self._control[node].notify(FrameKind.REFUSED, payload)
 
     async def report_behind(self, node: str, path: str, source: str, accepted: Ballot, timeout_s: float) -> None:
         """Report to a node that it has not accepted what `source` has accepted at this ballot; raises PeerError."""
-        await self._bulk[node].converse(Kind.BEHIND, wire.encode(wire.Behind(path, source, accepted)), timeout_s)
+        await self._bulk[node].converse(FrameKind.BEHIND, wire.encode(wire.Behind(path, source, accepted)), timeout_s)
 
     async def recall(self, node: str, path: str, timeout_s: float) -> None:
         """Have a node give up its read lease of a path; raises PeerError."""
-        await self._control[node].converse(Kind.RECALL, wire.encode(path), timeout_s)
+        await self._control[node].converse(FrameKind.RECALL, wire.encode(path), timeout_s)
 
     async def call(self, node: str, payload: bytes, timeout_s: float) -> bytes:
         """Send a call about moves or copies, and return its answer; raises PeerError."""
-        return (await self._control[node].converse(Kind.CALL, payload, timeout_s))[2]
+        return await self._control[node].call(FrameKind.CALL, payload, bytes, timeout_s)
 
     async def ask_disk_generation(self, node: str, timeout_s: float) -> wire.DiskGeneration:
         """The latest life of this node that another one knows, and the marks of its disks; raises PeerError."""
-        payload = wire.encode(wire.AskDiskGeneration(self._identity.node_id))
-        return wire.decode_disk_generation(
-            (await self._control[node].converse(Kind.ASK_DISK_GENERATION, payload, timeout_s))[2]
+        return await self._control[node].call(
+            FrameKind.ASK_DISK_GENERATION, self._identity.node_id, wire.DiskGeneration, timeout_s
         )
 
     def link_to(self, node: str) -> object:
@@ -218,23 +213,20 @@ class Peers:
         """Did the last attempt to reach a node fail at once, as if nothing listened there?"""
         return self._control[node].has_refused
 
-    async def meet(
+    async def fence_disk(
         self, node: str, disk_generation: int, cause: str, slots: tuple[int, ...] | None, timeout_s: float
     ) -> str:
-        """Introduce this node in its new life to another node.
+        """Have another node fence the earlier disks of this one.
 
         That node records the life durably, and drops messages from earlier ones. Returns the id of its trace event for
         it. Repeating it is harmless. Raises PeerError.
         """
-        payload = wire.encode(wire.FenceDisk(self._identity.node_id, disk_generation, cause, slots))
-        return wire.decode_disk_fenced(
-            (await self._control[node].converse(Kind.FENCE_DISK, payload, timeout_s))[2]
-        ).event
+        fence = wire.FenceDisk(self._identity.node_id, disk_generation, cause, slots)
+        return await self._control[node].call(FrameKind.FENCE_DISK, fence, str, timeout_s)
 
-    async def known(self, node: str, request: wire.Known, timeout_s: float) -> wire.KnownPage:
+    async def known(self, node: str, request: wire.AskKnown, timeout_s: float) -> wire.KnownPage:
         """A page of the paths that a node knows; raises PeerError."""
-        response = await self._bulk[node].converse(Kind.KNOWN, wire.encode(request), timeout_s)
-        return wire.decode_known_page(response[2])
+        return await self._bulk[node].call(FrameKind.KNOWN, request, wire.KnownPage, timeout_s)
 
     def leave_earlier(self, node: str, disk_generation: int) -> None:
         """Close the links to a node that were opened in earlier lives; pending requests fail."""
@@ -253,7 +245,7 @@ class Peers:
         if node not in self._control:
             return False
         try:
-            await self._control[node].converse(Kind.PING, self._liveness.pulse(), VOUCH_S)
+            await self._control[node].converse(FrameKind.PING, self._liveness.pulse(), VOUCH_S)
         except AmberioError:
             return False
         return True
@@ -266,9 +258,9 @@ class Peers:
         """How long a node has owed an answer, in seconds; 0 if it owes none. Never for safety."""
         return self._control[node].silent_s() if node in self._control else 0.0
 
-    def faults(self) -> dict[str, str]:
+    def unreachable(self) -> dict[str, str]:
         """The nodes that cannot be reached now, and why."""
-        return {node: channel.fault for node, channel in self._control.items() if not channel.is_connected}
+        return {node: channel.last_error for node, channel in self._control.items() if not channel.is_connected}
 
     def _ping_all(self) -> None:
         now_s = self._clock.monotonic_s()
@@ -277,17 +269,17 @@ class Peers:
 
     def _ask_others(self, probe: IndirectProbe) -> None:
         """Ask other nodes to ping one that this node cannot reach."""
-        payload = wire.encode(wire.Probed(probe.node))
+        payload = wire.encode(probe.node)
         deadline_s = self._clock.monotonic_s() + VOUCH_S
 
         def on_response(answer: Frame | AmberioError) -> None:
-            if isinstance(answer, AmberioError) or answer[0] is not Kind.PROBED:
+            if isinstance(answer, AmberioError) or answer[0] is not FrameKind.RESPONSE:
                 return
-            if wire.decode_probed(answer[2]).is_reached:
+            if wire.decode(answer[2], type=bool):
                 self._liveness.vouched(probe.node)
 
         for other in probe.through:
-            self._control[other].ask(Kind.PROBE, payload, deadline_s, on_response)
+            self._control[other].ask(FrameKind.PROBE, payload, deadline_s, on_response)
 
     async def _watch(self) -> None:
         """Time out requests, and detect silent connections."""
@@ -299,11 +291,11 @@ class Peers:
             if is_ping_due:
                 ping_s = now_s + PING_S
             try:
-                self._look(now_s, is_ping_due)
+                self._check_channels(now_s, is_ping_due)
             except Exception:  # this must go on for as long as the node runs
                 log.exception("the links to other nodes could not be checked")
 
-    def _look(self, now_s: float, is_ping_due: bool) -> None:
+    def _check_channels(self, now_s: float, is_ping_due: bool) -> None:
         for channel in (*self._control.values(), *self._bulk.values()):
             channel.sweep(now_s)
             if is_ping_due:

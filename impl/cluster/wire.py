@@ -2,11 +2,13 @@
 
 A frame is a header (length of the payload, request id, kind) and a payload in MessagePack. The id is outside the
 payload, so that a request to several nodes is encoded once. Frames that are sent together form a record: its length,
-its MAC (seal.py), the frames. After a record that ends with PUT_PART or PART_FOLLOWS, the bytes of the part follow
+its MAC (`Seal`), the frames. After a record that ends with PUT_PART or PART_FOLLOWS, the bytes of the part follow
 unchanged, so that 8 MiB need not be encoded, copied or hashed again. The MAC covers the part's SHA-256, which the
 receiver verifies.
 """
 
+import hashlib
+import hmac
 import struct
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
@@ -15,11 +17,42 @@ from typing import Final
 import msgspec
 
 from impl.bodies.shard import HEADER_BYTES_MAX
-from impl.cluster.seal import TAG_BYTES, Seal
-from impl.model import PART_BYTES, AcceptedPage, Ballot, Register, Rows
+from impl.model import PART_BYTES, Ballot, Register
 from impl.protocol.liveness import Rumour
-from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, State
+from impl.protocol.membership import Membership
+from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, State
 from impl.protocol.stripe_events import Task
+
+TAG_BYTES: Final = 16
+LONG_BYTES: Final = 1024
+_COVERED: Final = struct.Struct("!QI")
+
+
+class Seal:
+    """The MACs of the records in one direction of one session, in their order.
+
+    The MAC covers a counter that is never sent, so a record that is altered, repeated, left out, out of order or sent
+    back where it came from does not fit, and ends the link. It is keyed BLAKE2b (RFC 7693) with 128 bits, which is the
+    fastest for small records; a long one enters it by its SHA-256, which processors have instructions for. Measured for
+    100 bytes and 4 KiB: 1 and 5 µs, against 2 and 5 µs with HMAC-SHA256.
+    """
+
+    def __init__(self, key: bytes) -> None:
+        self._keyed = hashlib.blake2b(key=key, digest_size=TAG_BYTES)  # hashes the key once for all records
+        self._count = 0
+
+    def tag(self, record: bytes) -> bytes:
+        """The MAC of the next record."""
+        mac = self._keyed.copy()
+        mac.update(_COVERED.pack(self._count, len(record)))
+        mac.update(record if len(record) <= LONG_BYTES else hashlib.sha256(record).digest())
+        self._count += 1
+        return mac.digest()
+
+    def fits(self, tag: bytes, record: bytes) -> bool:
+        """Is this the next record, as the other end sealed it?"""
+        return hmac.compare_digest(self.tag(record), tag)
+
 
 HEADER: Final = struct.Struct("!IIB")
 PAYLOAD_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -30,45 +63,44 @@ RECORD_BYTES: Final = 1024 * 1024
 """Frames are combined into one record up to this size; a single frame may be longer."""
 
 
-class Kind(IntEnum):
-    """The kind of a frame; the comment is the type of its payload."""
+class FrameKind(IntEnum):
+    """The kind of a frame. The comment has the type of its payload and, after the arrow, that of its RESPONSE."""
 
-    ASK = 1  # Prepare | Accept | Read
-    RESPONSE = 2  # State | Refusal | Failure
-    SCAN = 3  # Scan
-    ROWS = 4  # Rows
-    PUT_PART = 5  # PartHeader, then the part's bytes
-    STORED = 6  # Stored
-    GET_PART = 7  # PartHeader (size unknown: 0)
-    PART_FOLLOWS = 8  # PartHeader, then the part's bytes
-    FAILED = 9  # Failure: answers SCAN, PUT_PART and GET_PART
-    DIGESTS = 12  # Nothing
-    DIGESTED = 13  # Digests
-    ACCEPTED = 14  # Accepted
-    BALLOTS = 15  # AcceptedPage
-    ARCHIVED = 16  # Archived; no answer
-    PING = 10  # Pulse
-    PONG = 11  # Pulse; also sent unasked, when a mark has risen
-    PROBE = 17  # Probed
-    PROBED = 18  # Probed
-    BEHIND = 30  # Behind
-    NOTED = 31  # Nothing: answers BEHIND
-    ASK_DISK_GENERATION = 32  # AskDiskGeneration
-    DISK_GENERATION = 33  # DiskGeneration
-    FENCE_DISK = 34  # FenceDisk
-    DISK_FENCED = 35  # DiskFenced
-    KNOWN = 36  # Known
-    KNOWN_PAGE = 37  # KnownPage
-    REFUSED = 38  # Refused; no answer
-    AT = 39  # At; ROWS answers it
-    CHOSEN = 40  # Deletions; no answer
-    HAVE = 41  # Deletions
-    LACKING = 42  # Lacking
-    RECALL = 43  # the path of a read lease; NOTED answers it
-    EPOCH = 44  # Membership (epochs.py); no answer
-    CALL = 45  # see impl/node/membership/calls.py
-    CALLED = 46  # its answer, and that of SHARDS
-    SHARDS = 50  # see impl/node/erasure/calls.py
+    ASK = 1  # Prepare | Accept | Read -> State | Refusal | Failure
+    RESPONSE = 2
+    FAILED = 3  # Failure, in place of the RESPONSE to anything but ASK
+    # liveness and membership
+    PING = 4  # Pulse; PONG is the response
+    PONG = 5  # Pulse; also sent unasked, when a watermark has risen
+    PROBE = 6  # the node to ping for the sender -> whether it responds
+    EPOCH = 7  # Membership
+    CALL = 8  # see impl/node/membership/calls.py -> bytes
+    # bodies
+    PUT_PART = 9  # PartHeader, then the part's bytes -> for a shard, the holder's trace event
+    GET_PART = 10  # PartHeader with size 0; PART_FOLLOWS is the response
+    PART_FOLLOWS = 11  # PartHeader, then the part's bytes
+    SHARDS = 12  # see impl/node/erasure/calls.py -> bytes
+    # lists and leases
+    SCAN = 13  # Scan -> Rows
+    AT = 14  # paths -> Rows
+    HAVE = 15  # Deletions -> the paths of those that the receiver has not accepted
+    CHOSEN = 16  # Deletions that a write quorum has accepted
+    RECALL = 17  # the path of a read lease -> None
+    # healing
+    DIGESTS = 18  # None -> the digest of each slot
+    ACCEPTED = 19  # AskAccepted -> AcceptedPage
+    BEHIND = 20  # Behind -> None
+    # the archive
+    ARCHIVED = 21  # Archived
+    REFUSED = 22  # Refused
+    # after a lost disk
+    ASK_DISK_GENERATION = 23  # a node -> DiskGeneration
+    FENCE_DISK = 24  # FenceDisk -> the receiver's trace event, once the fence is durable
+    KNOWN = 25  # AskKnown -> KnownPage
+
+
+Deletions = list[tuple[str, Ballot]]
+"""Deleted paths, each with the ballot at which the deletion was accepted."""
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):
@@ -89,34 +121,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     may_pack: bool = False
 
 
-class At(msgspec.Struct, frozen=True, array_like=True):
-    """Request the registers of these paths."""
-
-    paths: list[str]
-
-
-class Deletions(msgspec.Struct, frozen=True, array_like=True):
-    """Deleted paths, each with the ballot at which the deletion was accepted.
-
-    CHOSEN reports that a write quorum has accepted them; HAVE asks whether this node has.
-    """
-
-    deletions: list[tuple[str, Ballot]]
-
-
-class Lacking(msgspec.Struct, frozen=True, array_like=True):
-    """Those of the paths for which a node has accepted something else, or nothing."""
-
-    paths: list[str]
-
-
-class Digests(msgspec.Struct, frozen=True, array_like=True):
-    """The digest of each slot of a node in which something is accepted (impl/storage/digests.py)."""
-
-    digests: dict[int, int]
-
-
-class Accepted(msgspec.Struct, frozen=True, array_like=True):
+class AskAccepted(msgspec.Struct, frozen=True, array_like=True):
     """Request the accepted ballots in these slots, among the next `limit` registers after a path."""
 
     slots: list[int]
@@ -142,14 +147,7 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     task: Task | None = None
 
 
-class Stored(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """`event` is the holder's trace event for a shard."""
-
-    reused: bool
-    event: str = ""
-
-
-class Hello(msgspec.Struct, frozen=True, array_like=True):
+class Sender(msgspec.Struct, frozen=True, array_like=True):
     """The sender of a ping or its answer."""
 
     node: str
@@ -159,33 +157,20 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
 class Pulse(msgspec.Struct, frozen=True, array_like=True):
     """The payload of pings: the sender, its view of which nodes are alive, the marks of all disks, and its clock.
 
-    See liveness.py, marks.py and clocks.py.
+    See liveness.py, watermarks.py and clocks.py.
     """
 
-    hello: Hello
+    hello: Sender
     rumours: list[Rumour]
-    marks: dict[str, int] = {}
+    watermarks: dict[str, int] = {}
     time_ms: int = 0
 
 
-class Probed(msgspec.Struct, frozen=True, array_like=True):
-    """Request to ping a node for the sender, and the answer."""
-
-    node: str
-    is_reached: bool = False
-
-
-class AskDiskGeneration(msgspec.Struct, frozen=True, array_like=True):
-    """Request the latest known life of this node."""
-
-    node: str
-
-
 class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
-    """The latest known life, 0 if there is none; and the marks of the node's disks (marks.py)."""
+    """The latest known life, 0 if there is none; and the marks of the node's disks (watermarks.py)."""
 
     disk_generation: int
-    marks: dict[str, int] = {}
+    watermarks: dict[str, int] = {}
     is_serving: bool = False
     """Whether the node that answers has finished its start, so that its settings are the cluster's."""
 
@@ -202,13 +187,7 @@ class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
     slots: tuple[int, ...] | None
 
 
-class DiskFenced(msgspec.Struct, frozen=True, array_like=True):
-    """Confirms a FENCE_DISK once it is durable; `event` is the receiver's trace event for it."""
-
-    event: str
-
-
-class Known(msgspec.Struct, frozen=True, array_like=True):
+class AskKnown(msgspec.Struct, frozen=True, array_like=True):
     """Request the paths that a node knows in these slots, among its next `limit` registers after a path.
 
     A node that recovers from a lost disk sends it: `read` identifies its recovery, `cause` is its trace event for it,
@@ -235,35 +214,14 @@ class KnownPage(msgspec.Struct, frozen=True, array_like=True):
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
 decode_response: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
-decode_path: Final = msgspec.msgpack.Decoder(str).decode
-decode_scan: Final = msgspec.msgpack.Decoder(Scan).decode
-decode_at: Final = msgspec.msgpack.Decoder(At).decode
-decode_deletions: Final = msgspec.msgpack.Decoder(Deletions).decode
-decode_lacking: Final = msgspec.msgpack.Decoder(Lacking).decode
-decode_rows: Final = msgspec.msgpack.Decoder(Rows).decode
-decode_digests: Final = msgspec.msgpack.Decoder(Digests).decode
-decode_accepted: Final = msgspec.msgpack.Decoder(Accepted).decode
-decode_ballots: Final = msgspec.msgpack.Decoder(AcceptedPage).decode
-decode_behind: Final = msgspec.msgpack.Decoder(Behind).decode
-decode_part: Final = msgspec.msgpack.Decoder(PartHeader).decode
-decode_stored: Final = msgspec.msgpack.Decoder(Stored).decode
-decode_failure: Final = msgspec.msgpack.Decoder(Failure).decode
-decode_archived: Final = msgspec.msgpack.Decoder(Archived).decode
-decode_refused: Final = msgspec.msgpack.Decoder(Refused).decode
-decode_pulse: Final = msgspec.msgpack.Decoder(Pulse).decode
-decode_probed: Final = msgspec.msgpack.Decoder(Probed).decode
-decode_ask_disk_generation: Final = msgspec.msgpack.Decoder(AskDiskGeneration).decode
-decode_disk_generation: Final = msgspec.msgpack.Decoder(DiskGeneration).decode
-decode_fence_disk: Final = msgspec.msgpack.Decoder(FenceDisk).decode
-decode_known: Final = msgspec.msgpack.Decoder(Known).decode
-decode_known_page: Final = msgspec.msgpack.Decoder(KnownPage).decode
-decode_disk_fenced: Final = msgspec.msgpack.Decoder(DiskFenced).decode
+decode_membership: Final = msgspec.msgpack.Decoder(Membership).decode
+decode: Final = msgspec.msgpack.decode
 
-Frame = tuple[Kind, int, bytes, list[bytes]]
+Frame = tuple[FrameKind, int, bytes, list[bytes]]
 """Kind, request id, payload, and the chunks of the part that followed (empty for most kinds)."""
 
 
-def frame(kind: Kind, request_id: int, payload: bytes) -> bytes:
+def frame(kind: FrameKind, request_id: int, payload: bytes) -> bytes:
     return HEADER.pack(len(payload), request_id, kind) + payload
 
 
@@ -296,7 +254,7 @@ class Forged(BadFrame):
     """The bytes are not what the other end sent, or not in the order in which it sent them."""
 
 
-class Frames:
+class FrameDecoder:
     """Decodes received bytes into whole frames, and checks each record's seal."""
 
     def __init__(self, seal: Seal) -> None:
@@ -304,7 +262,7 @@ class Frames:
         self._held: list[bytes] = []
         self._held_bytes = 0
         self._needed_bytes = RECORD.size
-        self._part: tuple[Kind, int, bytes] | None = None
+        self._part: tuple[FrameKind, int, bytes] | None = None
         self._chunks: list[bytes] = []
         self._missing_bytes = 0
 
@@ -362,13 +320,13 @@ class Frames:
             if len(payload) < length:
                 raise BadFrame("a record that ends within a frame")
             try:
-                kind = Kind(number)
+                kind = FrameKind(number)
             except ValueError:
                 raise BadFrame(f"a frame of kind {number}") from None
-            if kind not in (Kind.PUT_PART, Kind.PART_FOLLOWS):
+            if kind not in (FrameKind.PUT_PART, FrameKind.PART_FOLLOWS):
                 yield kind, request_id, payload, []
                 continue
-            header = decode_part(payload)
+            header = decode(payload, type=PartHeader)
             size_bytes = header.size_bytes
             if not 0 <= size_bytes <= PART_BYTES + (HEADER_BYTES_MAX if header.shard else 0):
                 raise BadFrame(f"a part of {size_bytes} bytes")

@@ -11,10 +11,10 @@ from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
-from impl.cluster.marks import Marks
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
-from impl.cluster.wire import Hello
+from impl.cluster.watermarks import Watermarks
+from impl.cluster.wire import Sender
 from impl.config.settings import Settings
 from impl.environment import Clock, Disk
 from impl.node.environment import NodeEnvironment
@@ -82,8 +82,10 @@ class NodeContext:
 
         node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
         are_enough = partial(may_count, topology.groups, node_id)
-        self.marks = Marks(node_id, others, store.watermarks, are_enough, partial(store.disks.fail, reason=ROLLED_BACK))
-        hello = Hello(node_id, identity.incarnation)
+        self.marks = Watermarks(
+            node_id, others, store.watermarks, are_enough, partial(store.disks.fail, reason=ROLLED_BACK)
+        )
+        hello = Sender(node_id, identity.incarnation)
         self.liveness = Liveness(hello, others, clock, self.marks, lambda: not all(store.disks.health.values()))
         self.endpoint = Endpoint(
             identity,

@@ -129,7 +129,7 @@ class Node:
             return "draining: an operator wants this node to get no new work"
         if self.node_id in self.membership().nodes("leaving"):
             return "leaving: its slots are moving to other nodes, and then it serves no more"
-        return self._context.liveness.clocks.fault() or self._context.not_ready() or status.catching_up(self._context)
+        return self._context.liveness.clocks.error() or self._context.not_ready() or status.catching_up(self._context)
 
     def no_quorum(self) -> str | None:
         """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""

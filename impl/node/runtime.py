@@ -7,9 +7,8 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import BackgroundTask, JobGroup, every
-from impl.cluster.marks import WatermarkPacer
-from impl.cluster.metrics import LinkMetrics
 from impl.cluster.serving import NodeHandlers, PeerServer
+from impl.cluster.watermarks import WatermarkPacer
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, OnBucket
 from impl.node.cache.shipper import Shipper
@@ -151,7 +150,7 @@ class NodeRuntime(JobGroup):
         )
         self._peer_server = PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
         self.rpc = self._peer_server.upgrade
-        context.store.watermarks.follow(WatermarkPacer(context.marks, clock, self._peer_server.report_marks))
+        context.store.watermarks.follow(WatermarkPacer(context.marks, clock, self._peer_server.report_watermarks))
 
         maintenance = JobGroup(
             self.healer,
@@ -164,7 +163,7 @@ class NodeRuntime(JobGroup):
         )
         super().__init__(
             BackgroundTask("watermarks", context.marks.keep, every(clock, WATERMARKS_EVERY_S), waits_first=True),
-            BackgroundTask("free space", context.room.look, every(clock, FREE_SPACE_EVERY_S), waits_first=True),
+            BackgroundTask("free space", context.room.measure, every(clock, FREE_SPACE_EVERY_S), waits_first=True),
             tiering,
             replica,
             self._leases,
@@ -204,7 +203,7 @@ class NodeRuntime(JobGroup):
         context = self.context
         yield from super().collect()
         storage = (context.store.registers, context.store.disks, context.parts, context.room)
-        for each in (*storage, self._attempts, LinkMetrics(context.endpoint.counters), context.liveness.clocks):
+        for each in (*storage, self._attempts, context.endpoint.counters, context.liveness.clocks):
             yield from each.collect()
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))
         yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})

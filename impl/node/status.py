@@ -47,13 +47,13 @@ def no_quorum(context: NodeContext) -> str | None:
     """
     if slots_without_quorum(context) < len(context.topology.groups):
         return None
-    errors = "; ".join(f"{node}: {error}" for node, error in context.peers.faults().items())
+    errors = "; ".join(f"{node}: {error}" for node, error in context.peers.unreachable().items())
     return f"{context.topology.node_id} reaches no quorum, so it can serve nothing: {errors}"
 
 
 def slots_without_quorum(context: NodeContext) -> int:
     """The number of slots of which this node reaches no write quorum."""
-    away = context.peers.faults()
+    away = context.peers.unreachable()
     return sum(
         slots
         for group, slots in Counter(context.topology.groups if away else ()).items()

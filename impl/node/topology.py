@@ -13,8 +13,8 @@ from typing import Final
 
 import xxhash
 
-from impl.cluster import epochs
-from impl.cluster.epochs import Epochs
+from impl.cluster import wire
+from impl.cluster.endpoint import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
@@ -154,7 +154,7 @@ class MembershipRecord:
         async with self._writing:
             while not self.is_kept:
                 membership = self.epochs.current
-                await asyncio.to_thread(self._write, epochs.encode(membership))
+                await asyncio.to_thread(self._write, wire.encode(membership))
                 self._kept = membership.epoch
 
     def _write(self, content: bytes) -> None:
@@ -178,4 +178,4 @@ def _read(directory: Path, disk: Disk) -> Membership | None:
         raise ConfigError(f"{directory / NAME}: cannot be read: {error.strerror}; check disks[].path") from None
     if xxhash.xxh3_64_digest(content[CHECKSUM_BYTES:]) != content[:CHECKSUM_BYTES]:
         raise ConfigError(f"{directory / NAME}: has rotted; {replacement(directory)}")
-    return epochs.decode(content[CHECKSUM_BYTES:])
+    return wire.decode_membership(content[CHECKSUM_BYTES:])

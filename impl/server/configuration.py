@@ -13,7 +13,7 @@ import msgspec
 from impl.access.keys_file import read as read_keys
 from impl.background import Job
 from impl.bodies.codec import check_codes
-from impl.cluster.registry.agreement import Agreed, agree, registry_of
+from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
 from impl.cluster.registry.embedded import Cluster, Wanted, recorded
 from impl.cluster.registry.file import EveryDisk
 from impl.config.cluster import NodeSettings
@@ -61,7 +61,7 @@ class NodeConfig(msgspec.Struct, frozen=True):
 
     settings: Settings
     me: NodeSettings
-    agreed: Agreed
+    agreed: AgreedCluster
     shared: SharedConfig
     reread: Callable[[], Settings] | None = None
 

@@ -72,7 +72,7 @@ def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
     return ENGINES[name].open(directory / ENGINES[name].place, opening)
 
 
-def move_aside(name: str, directory: Path, why: str, disk: Disk) -> Path:
+def quarantine(name: str, directory: Path, why: str, disk: Disk) -> Path:
     """Rename what an engine keeps, so that the node treats its disk as empty; returns the new name."""
     kind = ENGINES[name]
     names = (directory / f"{kind.place}.{why}{f'-{number}' if number > 1 else ''}" for number in count(1))

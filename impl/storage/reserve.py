@@ -160,15 +160,15 @@ class FreeSpace(Collector):
             reserve.has_space_for_parts() for reserve in self._reserves.values() if reserve.directory == directory
         )
 
-    async def look(self) -> None:
+    async def measure(self) -> None:
         """Check which disks are full now, and log changes."""
-        full = await asyncio.to_thread(self._look)
+        full = await asyncio.to_thread(self._full_disks)
         if full != self.full:
             change = "disks are full: they can be read, and take no writes" if full else "disks have room again"
             log.warning(change, disks=sorted(full or self.full))
         self.full = full
 
-    def _look(self) -> frozenset[int]:
+    def _full_disks(self) -> frozenset[int]:
         full = set()
         for disk, reserve in self._reserves.items():
             with suppress(OSError):  # its directory is gone: the store reports a failed disk

@@ -1,7 +1,7 @@
 """Watermarks, which reveal a disk that was rolled back to a backup or a snapshot.
 
 A disk's *watermark* is a number that rises with what is written there, at most once in a short interval
-(impl/cluster/marks.py). The other nodes record the highest watermark that they have seen of each disk. A disk that
+(impl/cluster/watermarks.py). The other nodes record the highest watermark that they have seen of each disk. A disk that
 comes back with a lower one was rolled back: it has forgotten what it promised and accepted since.
 
 The watermark rises in the transaction of a commit, and is reported before any vote that depends on that commit. So a

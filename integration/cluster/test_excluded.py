@@ -44,7 +44,7 @@ async def exclude(nodes: Nodes, node: str, cluster_id: str) -> None:
             async with asyncio.timeout(2):
                 while peers.link_to(other) is None:  # noqa: ASYNC110 - what is waited for has no event
                     await asyncio.sleep(0.01)
-                await peers.meet(other, 2, "", None, 5.0)
+                await peers.fence_disk(other, 2, "", None, 5.0)
         await peers.close()
 
 

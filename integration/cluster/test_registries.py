@@ -10,10 +10,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from impl.cluster.registry.agreement import Agreed, agree, registry_of
+from impl.cluster.registry.agreement import AgreedCluster, Registry, agree, registry_of
 from impl.cluster.registry.embedded import Wanted
 from impl.cluster.registry.file import NAME, DirectoryFile
-from impl.cluster.registry.interface import Registry
 from impl.config.cluster import EtcdSettings, RedisSettings, RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 from impl.protocol.placement import Site
@@ -39,7 +38,7 @@ class Place:
         own = msgspec.structs.replace(self.settings, namespace=namespace)
         return registry_of(own) or DirectoryFile(self.directory / namespace)
 
-    def agree(self, namespace: str, starter: int, wanted: Wanted) -> Agreed:
+    def agree(self, namespace: str, starter: int, wanted: Wanted) -> AgreedCluster:
         """One start of a node. With the embedded registry, all starters share a data directory."""
         settings = msgspec.structs.replace(self.settings, namespace=namespace)
         registry = registry_of(settings)
@@ -97,7 +96,7 @@ def test_of_racing_writers_one_wins_and_all_get_its_record(place: Place) -> None
 def test_of_racing_starters_one_makes_the_cluster_and_those_who_want_another_are_refused(place: Place) -> None:
     """A6: half of them want a different write quorum; whichever wins, no node runs with a configuration that lost."""
     outcomes = together(lambda starter: place.agree("starters", starter, WANTED if starter % 2 else OTHER))
-    agreed = [each for each in outcomes if isinstance(each, Agreed)]
+    agreed = [each for each in outcomes if isinstance(each, AgreedCluster)]
     refused = [str(each) for each in outcomes if isinstance(each, ConfigError)]
     assert len(agreed) == len(refused) == STARTERS // 2
     assert sum(each.is_fresh for each in agreed) == 1 and len({each.cluster.cluster_id for each in agreed}) == 1
@@ -154,7 +153,7 @@ def test_a_registry_that_lost_the_record_gets_it_again_from_a_copy(redis: RedisS
     registry = registry_of(RegistrySettings("redis", "wiped", redis=redis))
     back = agree(DirectoryFile(tmp_path / "a"), registry, wanted)
     assert back.cluster == alone.cluster and "had lost the record" in back.notice
-    assert agree(DirectoryFile(tmp_path / "b"), registry, wanted) == Agreed(alone.cluster, False)
+    assert agree(DirectoryFile(tmp_path / "b"), registry, wanted) == AgreedCluster(alone.cluster, False)
 
 
 def test_a_copy_of_another_cluster_than_the_registrys_is_refused(redis: RedisSettings, tmp_path: Path) -> None:

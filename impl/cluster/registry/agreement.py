@@ -4,15 +4,30 @@ The registry decides: the first record written there wins. A node with a copy ca
 the record never changes.
 """
 
+from typing import Protocol
+
 import msgspec
 
 from impl.cluster.registry.embedded import Cluster, ClusterFile, Wanted, open_cluster, record_of, understood
-from impl.cluster.registry.interface import Registry
 from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 
 
-class Agreed(msgspec.Struct, frozen=True):
+class Registry(Protocol):
+    """Stores one record. `name` identifies the registry for operators, and where it is; it contains no secrets."""
+
+    @property
+    def name(self) -> str: ...
+
+    def create(self, record: bytes) -> tuple[bytes, bool]:
+        """Store `record` unless there is one already; returns the stored record, and whether this call created it.
+
+        Of any number of concurrent callers exactly one gets True, and all get the same record. It is as durable as the
+        registry is. Raises RegistryUnavailable, ConfigError.
+        """
+
+
+class AgreedCluster(msgspec.Struct, frozen=True):
     """The cluster; whether this start made it; and what a person should know of how it was found, or empty."""
 
     cluster: Cluster
@@ -33,14 +48,14 @@ def registry_of(settings: RegistrySettings) -> Registry | None:
     return None
 
 
-def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> Agreed:
+def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> AgreedCluster:
     """The cluster that this node is of, made from `wanted` if it is the very first. Keeps a copy in `file`.
 
     Raises ConfigError that names each difference between `wanted` and what was agreed on, or RegistryUnavailable if the
     registry does not answer and there is no copy.
     """
     if registry is None:
-        return Agreed(*open_cluster(file, wanted))
+        return AgreedCluster(*open_cluster(file, wanted))
     copy = file.read()
     mine = None if copy is None else understood(copy, wanted)
     try:
@@ -48,17 +63,19 @@ def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> Agree
     except RegistryUnavailable as error:
         if mine is None:
             raise
-        return Agreed(mine, False, f"{error}. This node continues with its own copy, {file.name}")
+        return AgreedCluster(mine, False, f"{error}. This node continues with its own copy, {file.name}")
     cluster = _from(registry, record, wanted)
     if mine is None:
         file.create(record)
-        return Agreed(cluster, is_fresh)
+        return AgreedCluster(cluster, is_fresh)
     if cluster != mine:
         raise ConfigError(
             f"registry: {registry.name} has cluster {cluster.cluster_id}, but the copy {file.name} is of cluster "
             f"{mine.cluster_id}; check that this is the right registry and namespace"
         )
-    return Agreed(mine, False, f"registry: {registry.name} had lost the record; it has it again" if is_fresh else "")
+    return AgreedCluster(
+        mine, False, f"registry: {registry.name} had lost the record; it has it again" if is_fresh else ""
+    )
 
 
 def _from(registry: Registry, record: bytes, wanted: Wanted) -> Cluster:

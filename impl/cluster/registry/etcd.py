@@ -21,7 +21,7 @@ INVALID_ARGUMENT: Final = 3
 
 
 class EtcdRegistry:
-    """See `interface.Registry`."""
+    """See `agreement.Registry`."""
 
     def __init__(self, settings: RegistrySettings) -> None:
         self._settings = settings.etcd
@@ -30,7 +30,7 @@ class EtcdRegistry:
         self.name = f"etcd at {', '.join(urlsplit(endpoint).netloc for endpoint in self._settings.endpoints)}"
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `interface.Registry`."""
+        """See `agreement.Registry`."""
         key = _text(self._key.encode())
         transaction = {
             "compare": [{"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}],

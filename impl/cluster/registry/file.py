@@ -36,7 +36,7 @@ class DirectoryFile:
             raise ConfigError(f"{self._file}: cannot be read: {error.strerror}; check disks[].path") from None
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `interface.Registry`. A temporary file, fsync, a link to it, fsync of the directory."""
+        """See `agreement.Registry`. A temporary file, fsync, a link to it, fsync of the directory."""
         try:
             make_directory_durably(self._directory)
             with tempfile.NamedTemporaryFile(dir=self._directory, prefix=NAME, suffix=".tmp") as file:
@@ -80,7 +80,7 @@ class EveryDisk:
         return content
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `interface.Registry`; an existing copy on any disk wins."""
+        """See `agreement.Registry`; an existing copy on any disk wins."""
         before = self.read()
         kept = before or record
         created = [file.create(kept) for file in self._files]

@@ -12,7 +12,7 @@ PORT: Final = 6379
 
 
 class RedisRegistry:
-    """See `interface.Registry`."""
+    """See `agreement.Registry`."""
 
     def __init__(self, settings: RegistrySettings) -> None:
         own, parts = settings.redis, urlsplit(settings.redis.url)
@@ -26,7 +26,7 @@ class RedisRegistry:
         self._timeout_s = settings.timeout_s
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `interface.Registry`."""
+        """See `agreement.Registry`."""
         try:
             client = redis.Redis.from_url(
                 self._url,

@@ -13,7 +13,7 @@ from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.serving import PeerServer
-from impl.cluster.wire import Hello, Scan
+from impl.cluster.wire import Scan, Sender
 from impl.environment import Clock, Network, RealNetwork, RealRandom
 from impl.errors import AmberioError, DigestMismatch, NeverWritten
 from impl.model import NO_BALLOT, AcceptedPage, Ballot, Rows
@@ -74,7 +74,7 @@ class RegistersDouble:
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
         return []
 
-    async def known(self, asked: wire.Known) -> wire.KnownPage:
+    async def known(self, asked: wire.AskKnown) -> wire.KnownPage:
         return wire.KnownPage("", [], None, [])
 
     def failure(self, error: AmberioError) -> Failure:
@@ -205,7 +205,7 @@ def endpoint_of(
         identity,
         secret,
         DiskGenerations(known),
-        Liveness(Hello(identity.node_id, identity.incarnation), others, LoopClock()),
+        Liveness(Sender(identity.node_id, identity.incarnation), others, LoopClock()),
         clock=clock or LoopClock(),
         random=RealRandom(),
         network=network or RealNetwork(),

@@ -35,6 +35,6 @@ def test_a_clock_is_wrong_if_most_others_agree_on_another_time(
     for node, ahead_s in others_ahead_s.items():
         clocks.received(node, 10**12 + int(1000 * ahead_s))
     assert clocks.behind_s == behind_s
-    assert (clocks.fault() is not None) == (behind_s != 0)
+    assert (clocks.error() is not None) == (behind_s != 0)
     if behind_s:
         assert_moved(clocks, metrics.CLOCK_BEHIND)

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from impl.cluster import refusals
+from impl.cluster import endpoint
 from impl.cluster.peers import Peers
 from impl.cluster.tests.rig import Answering, KnownDouble, is_up, peers_of, read
-from impl.cluster.wire import Kind
+from impl.cluster.wire import FrameKind
 from impl.errors import AmberioError, PeerError
 from impl.protocol.messages import Reply
 from impl.tests.waiting import run_in_idle_time, until
@@ -65,7 +65,7 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
         def debug(self, event: str, **_: str) -> None:
             return None
 
-    monkeypatch.setattr(refusals, "log", Log())
+    monkeypatch.setattr(endpoint, "log", Log())
 
     async def story() -> None:
         async with linked(requester, answerer) as (peers, _):
@@ -96,9 +96,11 @@ def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
                 return "n2.1.9"
 
             answering.handlers.on_fence_disk = on_fence_disk
-            assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9"
+            assert await peers.fence_disk("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9"
             answering.left.clear()
-            assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", "to meet again does no harm"
+            assert await peers.fence_disk("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", (
+                "to fence_disk again does no harm"
+            )
             assert introduced == [("n1", "n1.1048577.3", None)] * 2 and is_up(peers)
 
     run_in_idle_time(story())
@@ -115,11 +117,11 @@ def test_after_a_meet_messages_of_earlier_lives_are_dropped() -> None:
             later.open()
             await until(lambda: is_up(later))
             assert is_up(earlier)
-            await later.meet("n2", 2, "", None, 5.0)
+            await later.fence_disk("n2", 2, "", None, 5.0)
             await until(lambda: not is_up(earlier))
             assert is_up(later)
             with pytest.raises(PeerError):
-                await earlier.meet("n2", 1, "", None, 0.5)
+                await earlier.fence_disk("n2", 1, "", None, 0.5)
             await later.close()
 
     run_in_idle_time(story())
@@ -146,9 +148,9 @@ def test_an_uninitialised_node_may_ask_which_life_is_known_and_nothing_else() ->
             assert (await peers.ask_disk_generation("n2", 5.0)).disk_generation == 4
             assert not answering.dialled, "it is not there yet"
             with pytest.raises(PeerError):
-                await peers._control["n2"].converse(Kind.DIGESTS, b"", 5.0)
+                await peers._control["n2"].converse(FrameKind.DIGESTS, b"", 5.0)
             with pytest.raises(PeerError):
-                await peers.meet("n2", 5, "", None, 5.0)
+                await peers.fence_disk("n2", 5, "", None, 5.0)
             assert answering.known.disk_generations == {"n1": 4}
 
     run_in_idle_time(story())

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from impl.cluster.epochs import Epochs
+from impl.cluster.endpoint import Epochs
 from impl.cluster.tests.rig import connected
 from impl.protocol.membership import founded
 from impl.protocol.messages import Failure, Read, State
@@ -17,7 +17,7 @@ def test_a_request_of_an_earlier_epoch_is_refused_and_both_ends_learn_the_later_
         async with connected() as (peers, answering):
             ours, theirs = Epochs(FIRST), Epochs(FIRST)
             peers._control._endpoint.carry(ours)
-            answering.server._door._endpoint.carry(theirs)
+            answering.server._listener._endpoint.carry(theirs)
             theirs.enter(replace(FIRST, epoch=1))
             assert isinstance(await peers.ask("n2", Read("now", "r"), 30), Failure)
             assert (ours.current.epoch, answering.registers.asked) == (1, [])

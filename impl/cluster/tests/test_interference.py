@@ -10,13 +10,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.cluster import channel as channel_module
-from impl.cluster import listener as door
+from impl.cluster import listener, wire
 from impl.cluster import peers as peers_module
-from impl.cluster import wire
 from impl.cluster.peers import Peers
-from impl.cluster.seal import Seal
 from impl.cluster.tests.rig import Answering, is_up, peers_of, read
-from impl.cluster.wire import Kind, frame, record
+from impl.cluster.wire import FrameKind, Seal, frame, record
 from impl.errors import PeerError
 from impl.model import NO_BALLOT
 from impl.protocol.messages import State
@@ -87,7 +85,7 @@ async def overheard() -> AsyncIterator[tuple[Peers, Answering, Between]]:
     peers = peers_of(between.port)
     peers.open()
     try:
-        await until(lambda: is_up(peers) and len(answering.server._door._links) == 2)
+        await until(lambda: is_up(peers) and len(answering.server._listener._links) == 2)
         yield peers, answering, between
     finally:
         await peers.close()
@@ -115,7 +113,7 @@ def flip(at: int, bit: int) -> Edit:
 edits = st.one_of(
     st.builds(flip, st.integers(0, 10_000), st.integers(0, 7)),
     st.just(lambda data: data + data),
-    st.just(lambda data: data + record(Seal(bytes(32)), frame(Kind.ASK, 1, b""))),
+    st.just(lambda data: data + record(Seal(bytes(32)), frame(FrameKind.ASK, 1, b""))),
     st.integers(0, 100).map(lambda at: lambda data: data[: at % len(data)] + data[at % len(data) + 1 :] + data),
 )
 
@@ -172,7 +170,7 @@ def test_a_recorded_conversation_opens_no_link_and_cuts_none() -> None:
 
 
 def test_greetings_that_are_sent_again_and_again_keep_no_node_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(door, "OPENING_MAX", 3)
+    monkeypatch.setattr(listener, "OPENING_MAX", 3)
 
     async def story(peers: Peers, answering: Answering, between: Between) -> None:
         recorded, held = between.sent[0][0], []
@@ -181,7 +179,7 @@ def test_greetings_that_are_sent_again_and_again_keep_no_node_out(monkeypatch: p
             writer.write(recorded)
             await reader.readuntil(b"\r\n\r\n")
             held.append((reader, writer))
-        assert len(answering.server._door._opening) <= 4
+        assert len(answering.server._listener._opening) <= 4
         await asyncio.gather(*(reader.read() for reader, _ in held[:6]))  # the oldest were hung up on
         peers._control["n2"].hang_up("to dial again")
         while not isinstance(await peers.ask("n2", read("now", "q"), 5.0), State):
@@ -207,9 +205,9 @@ def test_only_a_node_itself_may_announce_its_new_life() -> None:
     """A forged FenceDisk would exclude a healthy node for good; so would one of a node that is not well."""
 
     async def story(peers: Peers, answering: Answering, between: Between) -> None:
-        for meet in (wire.FenceDisk("n3", 2, "", None), wire.FenceDisk("n1", 2, "", None)):
+        for fence_disk in (wire.FenceDisk("n3", 2, "", None), wire.FenceDisk("n1", 2, "", None)):
             with pytest.raises(PeerError, match="is gone"):
-                await peers._control["n2"].converse(Kind.FENCE_DISK, wire.encode(meet), 5.0)
+                await peers._control["n2"].converse(FrameKind.FENCE_DISK, wire.encode(fence_disk), 5.0)
             await until(lambda: is_up(peers))
         assert answering.known.disk_generations == {"n1": 1}
 

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from impl.cluster.liveness import Liveness
-from impl.cluster.wire import Hello, Pulse, encode
+from impl.cluster.wire import Pulse, Sender, encode
 from impl.protocol.liveness import SUSPECT_S, UNREACHED_S, VOUCH_S, Rumour
 
 NAMES = ("n1", "n2", "n3")
@@ -27,7 +27,7 @@ class ByHand:
 
 
 def of(node: str, clock: ByHand, incarnation: int = 1) -> Liveness:
-    return Liveness(Hello(node, incarnation), [name for name in NAMES if name != node], clock)
+    return Liveness(Sender(node, incarnation), [name for name in NAMES if name != node], clock)
 
 
 def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> None:
@@ -50,7 +50,7 @@ def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> No
 
 def test_a_node_with_a_failed_disk_leaves_background_work_to_others_unless_they_drain() -> None:
     clock = ByHand()
-    own, other = Liveness(Hello("n1", 1), NAMES[1:], clock, has_failed_disk=lambda: True), of("n2", clock)
+    own, other = Liveness(Sender("n1", 1), NAMES[1:], clock, has_failed_disk=lambda: True), of("n2", clock)
     other.receive(own.pulse())
     own.tick()
     other.receive(own.pulse())
@@ -81,7 +81,7 @@ def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
 
 def test_strangers_are_not_taken_in() -> None:
     own = of("n1", ByHand())
-    own.receive(encode(Pulse(Hello("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)])))
+    own.receive(encode(Pulse(Sender("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)])))
     assert not own.is_alive("n9") and own.status("n9").incarnation is None and b"n9" not in own.pulse()
     with pytest.raises(msgspec.DecodeError):
         own.receive(b"no pulse")

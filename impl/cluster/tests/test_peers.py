@@ -26,7 +26,7 @@ from impl.cluster.tests.rig import (
     peers_of,
     read,
 )
-from impl.cluster.wire import Kind, Scan, record
+from impl.cluster.wire import FrameKind, Scan, record
 from impl.environment import RealRandom
 from impl.errors import AmberioError, NeverWritten, Overloaded, PeerError
 from impl.model import Register, Rows
@@ -232,8 +232,8 @@ def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: 
         responses = Answers()
         monkeypatch.setattr(
             answering.server,
-            "_answer",
-            lambda link, number, reply: link.send(Kind.RESPONSE, number, b"\x93\x01\x02\x03"),
+            "_respond",
+            lambda link, number, reply: link.send(FrameKind.RESPONSE, number, b"\x93\x01\x02\x03"),
         )
         responses.ask(peers, "now")
         await responses.all_in()
@@ -266,7 +266,7 @@ def test_a_silent_connection_is_given_up_and_dialled_again(monkeypatch: pytest.M
         await asyncio.sleep(0.5)
         assert len(answering.dialled) == dialled, "a connection on which pongs come is not silent"
         responses = Answers()
-        for link in tuple(answering.server._door._links):
+        for link in tuple(answering.server._listener._links):
             link.pause_receiving(True)
         responses.ask(peers, "now", 30.0)
         await responses.all_in()
@@ -299,10 +299,10 @@ def test_a_node_that_dials_anew_leaves_no_half_open_connection_behind() -> None:
         await answering.start()
         first, first_writer = await linked(answering, "control")
         other, other_writer = await linked(answering, "bulk")
-        await until(lambda: len(answering.server._door._links) == 2)
+        await until(lambda: len(answering.server._listener._links) == 2)
         again, again_writer = await linked(answering, "control")
         assert await asyncio.wait_for(first.read(), WAIT_S) == b"", "the one that was left is hung up on"
-        assert len(answering.server._door._links) == 2
+        assert len(answering.server._listener._links) == 2
         assert not other.at_eof() and not again.at_eof()
         for writer in (first_writer, other_writer, again_writer):
             writer.close()

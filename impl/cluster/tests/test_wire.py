@@ -7,23 +7,37 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.cluster import wire
-from impl.cluster.seal import Seal
-from impl.cluster.wire import HEADER, RECORD, BadFrame, Forged, Frame, Frames, Kind, frame, record, records
+from impl.cluster.wire import (
+    HEADER,
+    RECORD,
+    BadFrame,
+    Forged,
+    Frame,
+    FrameDecoder,
+    FrameKind,
+    Seal,
+    frame,
+    record,
+    records,
+)
 from impl.model import PART_BYTES
 
 KEY = bytes(32)
-WITH_PART = (Kind.PUT_PART, Kind.PART_FOLLOWS)
+WITH_PART = (FrameKind.PUT_PART, FrameKind.PART_FOLLOWS)
 request_ids = st.integers(0, 0xFFFF_FFFF)
 plain = st.tuples(
-    st.sampled_from([kind for kind in Kind if kind not in WITH_PART]), request_ids, st.binary(max_size=60), st.none()
+    st.sampled_from([kind for kind in FrameKind if kind not in WITH_PART]),
+    request_ids,
+    st.binary(max_size=60),
+    st.none(),
 )
 parts = st.tuples(st.sampled_from(WITH_PART), request_ids, st.just(b""), st.binary(max_size=300))
 sent_frames = st.lists(st.one_of(plain, parts), max_size=12)
 
-Sent = tuple[Kind, int, bytes, bytes | None]
+Sent = tuple[FrameKind, int, bytes, bytes | None]
 
 
-def as_sent(sent: list[Sent]) -> tuple[list[bytes], list[tuple[Kind, int, bytes, bytes]]]:
+def as_sent(sent: list[Sent]) -> tuple[list[bytes], list[tuple[FrameKind, int, bytes, bytes]]]:
     """The bytes of each record, with the part that follows it, and what must come out of them: a part's chunks joined.
 
     Frames with odd ids go into one record with what comes next.
@@ -42,7 +56,7 @@ def as_sent(sent: list[Sent]) -> tuple[list[bytes], list[tuple[Kind, int, bytes,
     return out, expected
 
 
-def joined(received: list[Frame]) -> list[tuple[Kind, int, bytes, bytes]]:
+def joined(received: list[Frame]) -> list[tuple[FrameKind, int, bytes, bytes]]:
     return [(kind, request_id, payload, b"".join(chunks)) for kind, request_id, payload, chunks in received]
 
 
@@ -50,7 +64,7 @@ def joined(received: list[Frame]) -> list[tuple[Kind, int, bytes, bytes]]:
 def test_frames_come_out_as_they_were_sent_however_they_are_cut(sent: list[Sent], cuts: list[int], rest: int) -> None:
     sealed, expected = as_sent(sent)
     stream = b"".join(sealed)
-    frames, received, at = Frames(Seal(KEY)), [], 0
+    frames, received, at = FrameDecoder(Seal(KEY)), [], 0
     for size_bytes in [*cuts, *[rest] * len(stream)]:
         if at >= len(stream):
             break
@@ -66,9 +80,9 @@ def test_frames_come_out_with_the_last_byte_of_their_record_and_not_before(
     sealed, expected = as_sent(sent)
     stream = b"".join(sealed)
     cut = data.draw(st.integers(0, len(stream)))
-    frames = Frames(Seal(KEY))
+    frames = FrameDecoder(Seal(KEY))
     before = joined(list(frames.feed(stream[:cut])))
-    whole = Frames(Seal(KEY))
+    whole = FrameDecoder(Seal(KEY))
     at = 0
     complete = []
     for each in sealed:
@@ -85,7 +99,7 @@ def test_any_change_of_any_record_is_found_before_a_frame_of_it_comes_out(
     sent: list[Sent], data: st.DataObject
 ) -> None:
     """Flipped bits, and records left out, repeated, exchanged or from another session: what came before them stays."""
-    sealed, _ = as_sent([each for each in sent if each[3] is None] or [(Kind.PING, 1, b"", None)])
+    sealed, _ = as_sent([each for each in sent if each[3] is None] or [(FrameKind.PING, 1, b"", None)])
     at = data.draw(st.integers(0, len(sealed) - 1))
     change = data.draw(st.sampled_from(("flip", "leave out", "repeat", "exchange", "other session")))
     changed, is_longer = list(sealed), False
@@ -105,43 +119,45 @@ def test_any_change_of_any_record_is_found_before_a_frame_of_it_comes_out(
     else:
         changed[at] = record(Seal(b"1" * 32), changed[at][RECORD.size :])
     changed.append(bytes(RECORD.size))  # a record that nobody sealed
-    frames, received, is_found = Frames(Seal(KEY)), [], False
+    frames, received, is_found = FrameDecoder(Seal(KEY)), [], False
     try:
         for each in changed:
             received += joined(list(frames.feed(each)))
     except BadFrame:
         is_found = True
     assert is_found or is_longer, "only one that claims to be longer may keep us waiting, until the link is silent"
-    intact = Frames(Seal(KEY))
+    intact = FrameDecoder(Seal(KEY))
     assert received == [each for one in sealed[:at] for each in joined(list(intact.feed(one)))]
 
 
 def test_what_a_node_sent_does_not_fit_when_it_is_sent_back() -> None:
     with pytest.raises(Forged):
-        list(Frames(Seal(b"there".ljust(32))).feed(record(Seal(b"back".ljust(32)), frame(Kind.PING, 1, b""))))
+        list(
+            FrameDecoder(Seal(b"there".ljust(32))).feed(record(Seal(b"back".ljust(32)), frame(FrameKind.PING, 1, b"")))
+        )
 
 
 @pytest.mark.parametrize(
     "frames",
     [
-        HEADER.pack(1, 1, Kind.ROWS),
+        HEADER.pack(1, 1, FrameKind.RESPONSE),
         HEADER.pack(0, 1, 99),
         b"short",
-        frame(Kind.PUT_PART, 1, wire.encode(wire.PartHeader(1, "d", PART_BYTES + 1))),
-        frame(Kind.PART_FOLLOWS, 1, wire.encode(wire.PartHeader(1, "d", -1))),
-        frame(Kind.PUT_PART, 1, wire.encode(wire.PartHeader(1, "d", 1))) + frame(Kind.PING, 1, b""),
+        frame(FrameKind.PUT_PART, 1, wire.encode(wire.PartHeader(1, "d", PART_BYTES + 1))),
+        frame(FrameKind.PART_FOLLOWS, 1, wire.encode(wire.PartHeader(1, "d", -1))),
+        frame(FrameKind.PUT_PART, 1, wire.encode(wire.PartHeader(1, "d", 1))) + frame(FrameKind.PING, 1, b""),
     ],
     ids=["payload not there", "unknown kind", "half a header", "part too long", "negative part", "frame for a part"],
 )
 def test_an_invalid_frame_is_refused_even_with_a_valid_seal(frames: bytes) -> None:
     with pytest.raises(BadFrame):
-        list(Frames(Seal(KEY)).feed(record(Seal(KEY), frames)))
+        list(FrameDecoder(Seal(KEY)).feed(record(Seal(KEY), frames)))
 
 
 @pytest.mark.parametrize("stream", [b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", b"\x7f" + bytes(99)], ids=["HTTP", "length"])
 def test_an_invalid_record_header_is_refused_without_waiting_for_the_rest(stream: bytes) -> None:
     with pytest.raises(BadFrame):
-        list(Frames(Seal(KEY)).feed(stream))
+        list(FrameDecoder(Seal(KEY)).feed(stream))
 
 
 @given(

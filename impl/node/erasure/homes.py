@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from impl.cluster.epochs import Epochs
+from impl.cluster.endpoint import Epochs
 from impl.config.storage import BodySettings
 from impl.model import Code
 from impl.protocol.placement import Site, homes

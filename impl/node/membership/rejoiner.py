@@ -139,7 +139,7 @@ class Rejoiner(Job):
         """Make all others discard this node's earlier replies; raises NotReady while one does not answer."""
         missing = [node for node in self._others if node not in self._informed]
         calls = (
-            self._peers.meet(node, self._store.records.disk_generation, lose, self._slots, self._timing.step_s)
+            self._peers.fence_disk(node, self._store.records.disk_generation, lose, self._slots, self._timing.step_s)
             for node in missing
         )
         for node, response in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
@@ -171,7 +171,7 @@ class Rejoiner(Job):
         return pages
 
     async def _take_over(self, node: str, slots: tuple[int, ...], read: str, gather: str) -> wire.KnownPage:
-        request = wire.Known(read, gather, self._slots, slots, None, PATHS_MAX)
+        request = wire.AskKnown(read, gather, self._slots, slots, None, PATHS_MAX)
         event = ""
         while True:
             page = await self._peers.known(node, request, self._timing.part_s)
@@ -180,7 +180,7 @@ class Rejoiner(Job):
             self.rejoined += sum(rejoined)
             if page.next_after is None:
                 return wire.KnownPage(event, [], None, page.floors)
-            request = wire.Known(read, gather, self._slots, slots, page.next_after, PATHS_MAX)
+            request = wire.AskKnown(read, gather, self._slots, slots, page.next_after, PATHS_MAX)
 
     async def _rejoin(self, path: str) -> bool:
         async with self._limit:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
-from impl.cluster.epochs import Epochs
+from impl.cluster.endpoint import Epochs
 from impl.environment import Clock
 
 BURST_S: Final = 0.05

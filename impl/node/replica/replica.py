@@ -161,7 +161,7 @@ class Replica(Job):
         refuse_if_behind(self._store.queries)
         return await self._store.queries.lacking(deletions)
 
-    async def known(self, request: wire.Known) -> wire.KnownPage:
+    async def known(self, request: wire.AskKnown) -> wire.KnownPage:
         """A page of the paths that this node knows in some slots, for a node that lost its disk (spec: Notify).
 
         Raises NotReady if this node is behind in one of them itself.

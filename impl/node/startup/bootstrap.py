@@ -23,15 +23,14 @@ from typing import Final
 import structlog
 
 from impl.cluster.disk_generations import DiskGenerations
-from impl.cluster.endpoint import Endpoint
-from impl.cluster.epochs import Epochs
+from impl.cluster.endpoint import Endpoint, Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.liveness import Liveness
-from impl.cluster.marks import Marks, old_copies
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
-from impl.cluster.wire import DiskGeneration, Hello
+from impl.cluster.watermarks import Watermarks, rolled_back_disks
+from impl.cluster.wire import DiskGeneration, Sender
 from impl.config.settings import Settings
 from impl.environment import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
@@ -95,8 +94,10 @@ class Uninitialised:
         self._settings = settings
         self.topology = topology = topology_of(identity, self.epochs)
         node_id, dialled_at = identity.node_id, self._addresses()
-        marks = Marks(node_id, dialled_at, store.watermarks, lambda nodes: False, lambda disks: None)  # only reported
-        self.liveness = liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
+        marks = Watermarks(
+            node_id, dialled_at, store.watermarks, lambda nodes: False, lambda disks: None
+        )  # only reported
+        self.liveness = liveness = Liveness(Sender(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,
             Secret(settings.auth.cluster_secret),
@@ -138,7 +139,7 @@ class Uninitialised:
         """For operators: why the node does not serve, and which nodes it waits for."""
         heard = self._answers if self.has_agreed_settings else self._agreeing
         silent = [node for node in self._others if node not in heard]
-        faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
+        faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.unreachable().items() if node in silent)
         if self._store.records.is_initialised and not self.has_agreed_settings:
             changed = ", ".join(self._agreed.changed) or "the agreed settings"
             return (
@@ -187,12 +188,13 @@ class Uninitialised:
         return True
 
     @property
-    def old_copies(self) -> Collection[int]:
+    def rolled_back_disks(self) -> Collection[int]:
         """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
         if any(response.disk_generation > self._store.records.disk_generation for response in self._answers.values()):
             return tuple(self._store.watermarks.own)
         found = (
-            old_copies(self._node_id, self._store.watermarks, response.marks) for response in self._answers.values()
+            rolled_back_disks(self._node_id, self._store.watermarks, response.watermarks)
+            for response in self._answers.values()
         )
         return frozenset[int]().union(*found)
 

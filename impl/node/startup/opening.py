@@ -111,7 +111,7 @@ async def open_node(
         await rounds.open()
         undo.pop_all()
     room = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
-    await room.look()
+    await room.measure()
     bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
         log.warning(
@@ -205,7 +205,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
                 f"{node_id} was put back with --restored, but not {others}: put back all nodes; "
                 f"or empty the disks of {node_id}, and it takes over what the others have"
             )
-        return uninitialised.old_copies
+        return uninitialised.rolled_back_disks
     finally:
         await uninitialised.close()
 
@@ -224,7 +224,7 @@ def _quarantined(start: _Start, store: Store, old: Collection[int]) -> None:
 
 
 def _move_aside(start: _Start, directory: Path, why: str) -> None:
-    kept = engines.move_aside(start.settings.storage.engine, directory, why, start.environment.disk_at(directory))
+    kept = engines.quarantine(start.settings.storage.engine, directory, why, start.environment.disk_at(directory))
     log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
 
 
@@ -239,7 +239,7 @@ async def _be_born(start: _Start, store: Store) -> Collection[int]:
             uninitialised.open()
             disk_generations = await uninitialised.reported_disk_generations()
             old = {disk.number for disk in store.disks.all if disk.disk_generation}.intersection(
-                uninitialised.old_copies
+                uninitialised.rolled_back_disks
             )
             if not old:
                 begin_disk_generation(store, uninitialised.topology, disk_generations)

@@ -9,9 +9,9 @@ import pytest
 
 from impl.bodies import shard
 from impl.bodies.shard import Shard
-from impl.cluster.epochs import Epochs
+from impl.cluster.endpoint import Epochs
 from impl.cluster.liveness import Liveness
-from impl.cluster.wire import Hello
+from impl.cluster.wire import Sender
 from impl.config.storage import BodySettings
 from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
@@ -167,7 +167,7 @@ def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_t
         passes.append(liveness.draining)
         return True
 
-    liveness, passes = Liveness(Hello("n0", 1), ["n1"], RealClock()), list[bool]()
+    liveness, passes = Liveness(Sender("n0", 1), ["n1"], RealClock()), list[bool]()
     topology = seen_by("n0", ReplicaSet(("n0", "n1"), 2))
     schedule = Schedule(topology, liveness, RealClock(), every_s=3600, again_s=1)
     for is_draining in (True, True, False, False):

@@ -139,7 +139,7 @@ class Gateway:
         shared = [snapshot.seq for snapshot in snapshots if snapshot.journal == volume.home.journal]
         return await cleaning.compact(writer, max(shared, default=0))
 
-    async def look(self) -> None:
+    async def maintain(self) -> None:
         """Call this every LOOK_EVERY_S. It only starts work, so that one volume cannot hold up the others."""
         for attachment in list(self._attachments.values()):
             if attachment.writer is not None:
@@ -147,7 +147,7 @@ class Gateway:
             if attachment.maintenance is not None and not attachment.maintenance.done():
                 continue
             if attachment.clients or attachment.is_claimed:
-                attachment.maintenance = asyncio.create_task(self._look_after(attachment))
+                attachment.maintenance = asyncio.create_task(self._maintain(attachment))
             else:
                 del self._attachments[attachment.name]
 
@@ -158,7 +158,7 @@ class Gateway:
             attachment.kept_until_s = 0.0
             if attachment.maintenance is not None:
                 attachment.maintenance.cancel()
-        await asyncio.gather(*map(self._look_after, attachments))
+        await asyncio.gather(*map(self._maintain, attachments))
 
     async def _wait(self, name: str, is_busy: Callable[[Volume], bool], wait_s: float) -> None:
         end_s = self._clock.monotonic_s() + wait_s
@@ -202,7 +202,7 @@ class Gateway:
         attachment.writer, attachment.compacted_bytes = writer, 0
         return writer
 
-    async def _look_after(self, attachment: _Attachment) -> None:
+    async def _maintain(self, attachment: _Attachment) -> None:
         try:
             if not attachment.clients and self._clock.monotonic_s() >= attachment.kept_until_s:
                 await self._release(attachment)

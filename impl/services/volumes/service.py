@@ -41,7 +41,7 @@ class VolumeService(Job):
         self.operations = Operations(self.gateway)
         self.collector = VolumeCollector(catalog)
         self.tasks = (
-            BackgroundTask("volumes", self.gateway.look, every(clock, MAINTAIN_EVERY_S), waits_first=True),
+            BackgroundTask("volumes", self.gateway.maintain, every(clock, MAINTAIN_EVERY_S), waits_first=True),
             BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), waits_first=True),
         )
 

@@ -15,7 +15,7 @@ from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, CorruptRows, Engine, Put
-from impl.storage.engines import ENGINES, EngineOptions, move_aside, open_engine
+from impl.storage.engines import ENGINES, EngineOptions, open_engine, quarantine
 from impl.storage.files import PENDING_MAX, key_of, name_of
 from impl.storage.memory import MemoryQuota
 from impl.storage.tests.rig import WAIT_S, BadSectors, accepting, head, opened
@@ -156,7 +156,7 @@ def test_a_directory_that_is_set_aside_twice_is_kept_twice(tmp_path: Path) -> No
         engine = files(tmp_path)
         assert not engine.state().numbers
         engine.commit(put(1))
-        move_aside("files", tmp_path, "damaged", RealDisk())
+        quarantine("files", tmp_path, "damaged", RealDisk())
     assert sorted(each.name for each in tmp_path.iterdir()) == ["files.damaged", "files.damaged-2"]
 
 

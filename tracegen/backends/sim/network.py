@@ -2,7 +2,7 @@
 
 A stream keeps its bytes in order, as TCP does. On control connections, which carry the register protocol, frames can
 also be dropped, duplicated or reordered: the protocol must tolerate this, and other kinds of networks do it. The server
-would detect it, as its records are sealed (impl/cluster/seal.py); so this network knows the cluster's secret, and seals
+would detect it, as its records are sealed (impl/cluster/wire.py); so this network knows the cluster's secret, and seals
 each frame again on arrival. Each ordered pair of nodes has a `Way`, which the harness changes during a run.
 """
 
@@ -14,9 +14,8 @@ from typing import Any, Final
 
 from impl.cluster.handshake import overheard
 from impl.cluster.listener import Upgraded
-from impl.cluster.seal import Seal
 from impl.cluster.secret import Secret
-from impl.cluster.wire import HEADER, RECORD, record
+from impl.cluster.wire import HEADER, RECORD, Seal, record
 from tracegen.backends.sim.glitch import Glitch, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 

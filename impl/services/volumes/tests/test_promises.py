@@ -226,7 +226,7 @@ async def test_bad_sizes_names_and_ranges_change_nothing(rig: Rig, disk: VolumeD
 
 def test_discards_free_space_by_themselves_and_an_idle_volume_is_detached() -> None:
     async def look(rig: Rig) -> None:
-        await rig.gateway.look()
+        await rig.gateway.maintain()
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
 
     async def check() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from impl.environment import RealDisk
 from impl.storage.engine import Batch
-from impl.storage.engines import move_aside
+from impl.storage.engines import quarantine
 from impl.storage.sqlite import database
 
 
@@ -38,7 +38,7 @@ def test_a_database_is_never_found_without_its_log(tmp_path: Path, moves: int) -
     database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": 2})))
     database.abandon(connection)
     with pytest.raises(Killed):
-        move_aside("sqlite", tmp_path, "damaged", LastMoves(moves))
+        quarantine("sqlite", tmp_path, "damaged", LastMoves(moves))
     connection = database.open_database(file)
     assert database.read_state(connection).number("step") in (0, 2)
     connection.close()

@@ -19,7 +19,7 @@ from impl.archive.interface import Archive, ArchiveBucket
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.background import BackgroundTask, Job
-from impl.cluster.registry.agreement import Agreed
+from impl.cluster.registry.agreement import AgreedCluster
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
@@ -259,7 +259,9 @@ class SimNode:
 
     async def _start(self, now: _Incarnation, is_new: bool) -> Server:
         settings = self.settings
-        config = NodeConfig(settings, settings.node(self.name), Agreed(self._table, is_new), SharedConfig(b"", {}))
+        config = NodeConfig(
+            settings, settings.node(self.name), AgreedCluster(self._table, is_new), SharedConfig(b"", {})
+        )
         environment = Environment(
             node=self._environment(is_new),
             listeners=now,

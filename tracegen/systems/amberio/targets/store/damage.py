@@ -9,7 +9,7 @@ from typing import Final
 
 from impl.errors import ConfigError, Damaged
 from impl.storage.engine import Loaded
-from impl.storage.engines import EngineOptions, move_aside, open_engine
+from impl.storage.engines import EngineOptions, open_engine, quarantine
 from impl.storage.files import name_of
 from impl.storage.keyvalue.records import REGISTERS
 from impl.storage.layout import DATABASE
@@ -112,7 +112,7 @@ def try_damaged_table(machine: Machine, model: Model, rng: random.Random) -> Non
 def _quarantined(machine: Machine, model: Model, setup: Setup) -> None:
     """What a node does with a damaged disk; it then begins as on an empty one."""
     (directory,) = setup.weights
-    kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
+    kept = quarantine(setup.engine, directory, "damaged", machine.disks[directory])
     model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
     with ExitStack() as undo:
         is_empty = not machine.open(setup, MemoryQuota(0), undo)[directory].label.is_used

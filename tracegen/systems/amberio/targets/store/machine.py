@@ -200,7 +200,7 @@ class Machine:
             undo.pop_all()
         self._check_start(store, directories)
         room = FreeSpace({each[directory].number: reserve for directory, reserve in reserves.items()})
-        await room.look()
+        await room.measure()
         disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)
         full = {directory for directory in each if self.disks[directory].free_bytes is not None}

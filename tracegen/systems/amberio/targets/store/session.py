@@ -119,7 +119,7 @@ class Session:
         process, is_short = self.process, self._rng.random() < 0.5
         for directory in process.each if is_short else ():
             self._machine.disks[directory].leave_free_space(SHORT_BYTES)
-        await process.room.look()
+        await process.room.measure()
         self._model.expect_equal("the full disks, while there is room", process.room.full, set())
         await self.load()
         await self._records.remember()  # a checkpoint that has failed is tried again after the next commit
@@ -141,7 +141,7 @@ class Session:
         process = self.process
         for directory in process.each:
             self.leave_free_space(directory, 0)
-        await process.room.look()
+        await process.room.measure()
         self._model.expect_equal("the full disks", process.room.full, set(process.store.disks.health))
         for _ in range(DELETES):
             puts = [self._registers.begin(path, "put") for path in self._rng.choices(PATHS, k=2)]
@@ -176,7 +176,7 @@ class Session:
             self._machine.disks[directory].leave_free_space(None)
         process.full.clear()
         self._model.expect(all(map(process.room.has_space_for_parts, process.each)), "there is room, but not for parts")
-        await process.room.look()
+        await process.room.measure()
         self._model.expect_equal("the full disks, once there is room", process.room.full, set())
         is_short = any(self._machine.spaces[directory].is_short for directory in process.each)
         self._model.expect(not is_short, "the reserve is not restored once there is room")

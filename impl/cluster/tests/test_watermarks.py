@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.cluster.marks import RISE_EVERY_S, Marks, WatermarkPacer, old_copies
+from impl.cluster.watermarks import RISE_EVERY_S, WatermarkPacer, Watermarks, rolled_back_disks
 from impl.environment import RealClock
 from impl.model import ReplicaSet
 from impl.protocol.rejoining import may_count
@@ -19,7 +19,7 @@ class Kept:
 
     def __init__(self, **known: int) -> None:
         self.own: dict[int, int] = {1: 5, 2: 7}
-        self.known: Mapping[str, int] = {name.replace("_", "/"): mark for name, mark in known.items()}
+        self.known: Mapping[str, int] = {name.replace("_", "/"): watermark for name, watermark in known.items()}
 
     async def persist(self, known: Mapping[str, int]) -> None:
         self.known = dict(known)
@@ -34,15 +34,15 @@ class Clock(RealClock):
         return self.now_s
 
 
-def marks_of(node: str, others: tuple[str, ...], kept: Kept | None = None) -> Marks:
-    return Marks(node, others, kept or Kept(), lambda nodes: True, lambda disks: None)
+def watermarks_of(node: str, others: tuple[str, ...], kept: Kept | None = None) -> Watermarks:
+    return Watermarks(node, others, kept or Kept(), lambda nodes: True, lambda disks: None)
 
 
 def test_marks_spread_from_one_node_through_another_to_a_third() -> None:
-    first, second = marks_of("n1", ("n2", "n3")), marks_of("n2", ("n1", "n3"))
+    first, second = watermarks_of("n1", ("n2", "n3")), watermarks_of("n2", ("n1", "n3"))
     second.merge("n1", first.all())
-    assert marks_of("n3", ("n1", "n2")).of("n1") == {}
-    third = marks_of("n3", ("n1", "n2"))
+    assert watermarks_of("n3", ("n1", "n2")).of("n1") == {}
+    third = watermarks_of("n3", ("n1", "n2"))
     third.merge("n2", second.all())
     assert third.of("n1") == {"n1/1": 5, "n1/2": 7}
 
@@ -50,34 +50,34 @@ def test_marks_spread_from_one_node_through_another_to_a_third() -> None:
 @given(st.lists(st.integers(0, 9), max_size=5))
 def test_the_known_mark_of_a_disk_never_falls_and_is_persisted(marks_seen: list[int]) -> None:
     kept = Kept(n2_1=4)
-    marks = marks_of("n1", ("n2",), kept)
-    for mark in marks_seen:
-        marks.merge("n2", {"n2/1": mark, "stranger/1": 9})
-    asyncio.run(marks.keep())
+    watermarks = watermarks_of("n1", ("n2",), kept)
+    for watermark in marks_seen:
+        watermarks.merge("n2", {"n2/1": watermark, "stranger/1": 9})
+    asyncio.run(watermarks.keep())
     assert kept.known == {"n2/1": max(4, *marks_seen)} if marks_seen else {"n2/1": 4}
 
 
 def test_a_disk_is_an_old_copy_exactly_if_another_node_has_seen_a_higher_mark() -> None:
-    assert old_copies("n1", Kept(), {"n1/1": 5, "n1/2": 8, "n2/1": 99}) == {2}
-    assert old_copies("n1", Kept(), {"n11/1": 9}) == frozenset()
+    assert rolled_back_disks("n1", Kept(), {"n1/1": 5, "n1/2": 8, "n2/1": 99}) == {2}
+    assert rolled_back_disks("n1", Kept(), {"n11/1": 9}) == frozenset()
 
 
 def test_no_mark_rises_before_enough_other_nodes_could_have_reported_an_old_copy() -> None:
     group = ReplicaSet(("n1", "n2", "n3"), 2)
     found: list[object] = []
-    marks = Marks("n1", ("n2", "n3"), Kept(), lambda nodes: may_count([group], "n1", nodes), found.append)
-    pacer = WatermarkPacer(marks, Clock(), lambda: None)
+    watermarks = Watermarks("n1", ("n2", "n3"), Kept(), lambda nodes: may_count([group], "n1", nodes), found.append)
+    pacer = WatermarkPacer(watermarks, Clock(), lambda: None)
     assert not pacer.is_due(1)
-    marks.merge("n2", {"n1/1": 6})
-    assert (found, pacer.is_due(1), marks.is_confirmed) == ([{1}], False, False)
-    marks.merge("n3", {"n1/1": 5})
-    assert (len(found), pacer.is_due(1), marks.is_confirmed) == (1, True, True)
+    watermarks.merge("n2", {"n1/1": 6})
+    assert (found, pacer.is_due(1), watermarks.is_confirmed) == ([{1}], False, False)
+    watermarks.merge("n3", {"n1/1": 5})
+    assert (len(found), pacer.is_due(1), watermarks.is_confirmed) == (1, True, True)
 
 
 def test_a_mark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
     clock, reported = Clock(), []
-    marks = marks_of("n1", ("n2",))
-    pacer = WatermarkPacer(marks, clock, lambda: reported.append(marks.all()))
+    watermarks = watermarks_of("n1", ("n2",))
+    pacer = WatermarkPacer(watermarks, clock, lambda: reported.append(watermarks.all()))
     clock.now_s = 1.0
     pacer.has_risen(1)
     assert reported == [{"n1/1": 5, "n1/2": 7}]

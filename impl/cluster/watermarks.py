@@ -24,7 +24,7 @@ RISE_EVERY_S: Final = 0.005
 after it, or by `keep`."""
 
 
-class Kept(Protocol):
+class WatermarkStore(Protocol):
     """What a node's disks know of marks (impl/storage/watermarks.py)."""
 
     @property
@@ -36,10 +36,10 @@ class Kept(Protocol):
     async def persist(self, known: Mapping[str, int]) -> None: ...
 
 
-class Marks:
+class Watermarks:
     """The marks that one node knows.
 
-    `on_old_copies` is called with its own disks that turn out to be rolled back. `are_enough`
+    `on_rolled_back` is called with its own disks that turn out to be rolled back. `are_enough`
     decides whether these other nodes suffice to confirm the disks; once they have, `is_confirmed` is true.
     """
 
@@ -47,11 +47,11 @@ class Marks:
         self,
         node_id: str,
         others: Collection[str],
-        kept: Kept,
+        kept: WatermarkStore,
         are_enough: Callable[[Collection[str]], bool],
-        on_old_copies: Callable[[Collection[int]], None],
+        on_rolled_back: Callable[[Collection[int]], None],
     ) -> None:
-        self._on_old_copies = on_old_copies
+        self._on_rolled_back = on_rolled_back
         self.is_confirmed = are_enough(())
         self._are_enough = are_enough
         self._reported: set[str] = set()
@@ -66,20 +66,20 @@ class Marks:
 
     def all(self) -> dict[str, int]:
         """All marks by disk name, including this node's own."""
-        return self._known | {f"{self._node_id}/{disk}": mark for disk, mark in self._kept.own.items()}
+        return self._known | {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
 
     def of(self, node: str) -> dict[str, int]:
         """The marks of another node's disks."""
-        return {disk: mark for disk, mark in self._known.items() if _node_of(disk) == node}
+        return {disk: watermark for disk, watermark in self._known.items() if _node_of(disk) == node}
 
     def merge(self, node: str, reported: Mapping[str, int]) -> None:
         """Process the marks that another node has reported."""
-        for disk, mark in reported.items():
-            if mark > self._known.get(disk, 0) and _node_of(disk) in self._others:
-                self._known[disk] = mark
-        old = old_copies(self._node_id, self._kept, reported)
+        for disk, watermark in reported.items():
+            if watermark > self._known.get(disk, 0) and _node_of(disk) in self._others:
+                self._known[disk] = watermark
+        old = rolled_back_disks(self._node_id, self._kept, reported)
         if old:
-            self._on_old_copies(old)
+            self._on_rolled_back(old)
         elif not self.is_confirmed:
             self._reported.add(node)
             self.is_confirmed = self._are_enough(self._reported)
@@ -96,15 +96,17 @@ class WatermarkPacer:
     `report` is called when one has: the others must learn of it before they get a vote that rests on the same commit.
     """
 
-    def __init__(self, marks: Marks, clock: Clock, report: Callable[[], None]) -> None:
-        self._marks = marks
+    def __init__(self, watermarks: Watermarks, clock: Clock, report: Callable[[], None]) -> None:
+        self._watermarks = watermarks
         self._clock = clock
         self._report = report
         self._risen_s: dict[int, float] = {}
 
     def is_due(self, disk: int) -> bool:
         """Should the next commit on this disk of the node raise its mark?"""
-        return self._marks.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
+        return (
+            self._watermarks.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
+        )
 
     def has_risen(self, disk: int) -> None:
         """Report at once that the mark of this disk has risen."""
@@ -112,7 +114,7 @@ class WatermarkPacer:
         self._report()
 
 
-def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozenset[int]:
+def rolled_back_disks(node_id: str, kept: WatermarkStore, reported: Mapping[str, int]) -> frozenset[int]:
     """Which of a node's disks have a lower mark than another node has seen.
 
     After a restore of the whole cluster, any mark from an earlier life counts too: the node that knows it was not
@@ -120,7 +122,7 @@ def old_copies(node_id: str, kept: Kept, reported: Mapping[str, int]) -> frozens
     """
     past = kept.restored_at
     seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.own}
-    return frozenset(disk for disk, mark in kept.own.items() if mark < seen[disk] or 0 < seen[disk] < past)
+    return frozenset(disk for disk, watermark in kept.own.items() if watermark < seen[disk] or 0 < seen[disk] < past)
 
 
 def _node_of(disk: str) -> str:
