@@ -14,8 +14,8 @@ Pairs = tuple[tuple[str, str], ...]
 class S3Error(AmberioError):
     """Base of the errors with AWS's codes.
 
-    `message` is the default for `text`. `details` become elements of the answer's XML, in the order given (`None` is
-    left out); `headers` are added to the answer. For `docs/reference/errors.md`, `message` is the cause of an error
+    `message` is the default for `text`. `details` become elements of the response's XML, in the order given (`None` is
+    left out); `headers` are added to the response. For `docs/reference/errors.md`, `message` is the cause of an error
     that has no docstring.
     """
 

@@ -87,5 +87,5 @@ def query(fuzzed: bytes) -> None:
     request = xml.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
     if not asked.startswith(b"<"):
         request.expression = asked.decode("latin-1")
-    if fault := run(SelectJob(request, len(body)), io.BytesIO(body))[0].fault:
+    if fault := run(SelectJob(request, len(body)), io.BytesIO(body))[0].error:
         raise InvalidQuery(fault)

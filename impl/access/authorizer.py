@@ -1,7 +1,7 @@
 """Prepares requests for the evaluator: `Authorizer` those in a bucket, `require` all others. It adds these rules:
 
-1. Keys with `root: true` may do everything, and so may everybody in S3 if the configuration sets `s3.anonymous`.
-2. A bucket belongs to the account that created it, with everything in it, whoever wrote that. A bucket created
+1. Keys with `root: true` may do everything, and so may everybody in S3 if the configuration sets `s3.anonymous`. 2. A
+bucket belongs to the account that created it, with everything in it, regardless of who wrote that. A bucket created
    anonymously belongs to root alone.
 3. What the bucket's policy denies is denied to its owner too, except for the policy itself: the account's own keys can
    always read, replace and delete it, so that no bucket is locked for ever.

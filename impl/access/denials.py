@@ -1,4 +1,4 @@
-"""Why a request was denied, and the reference in the answer by which the resource's owner can look that up.
+"""Why a request was denied, and the reference in the response by which the resource's owner can look that up.
 
 The reference is the explanation itself, sealed, like AWS's encoded authorization messages. So any node can open it at
 any time, and a flood of denials fills nothing. All references have one length, which therefore reveals nothing either.

@@ -9,7 +9,7 @@ from typing import Final
 from impl.access.credentials import Credentials, KeyRing, load
 from impl.host.control_threads import in_control_thread
 
-LOOKS_EVERY_S: Final = 0.3
+POLL_EVERY_S: Final = 0.3
 FileState = tuple[int, int, int]
 
 
@@ -29,8 +29,8 @@ class KeysFile:
         """Put these keys into force."""
         self.ring.replace(keys)
 
-    async def look(self, file: Path | None, reload: Callable[[], Awaitable[object]]) -> None:
-        """Call `reload` if the configured file has changed since the last look; a background task does so for ever.
+    async def run_pass(self, file: Path | None, reload: Callable[[], Awaitable[object]]) -> None:
+        """Call `reload` if the configured file has changed since the last pass; a background task repeats this.
 
         A refused file is not tried again until it changes. `file` is the one that `reload` would read, which is not the
         one in force if that was refused.

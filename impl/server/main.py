@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import structlog
 
-from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
+from impl.access.keys_file import POLL_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.relay import RELAY
 from impl.api.http.listener import ServerName
@@ -128,9 +128,9 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_s
     reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), keys.take_over, ("s3.credentials_file",))
 
     async def watch_keys() -> None:
-        await keys.look(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
+        await keys.run_pass(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
 
-    watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, LOOKS_EVERY_S), waits_first=True)
+    watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, POLL_EVERY_S), waits_first=True)
     listeners = SocketListeners(config, reloads, node.clock, node.random, http_server)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings)

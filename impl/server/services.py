@@ -86,7 +86,7 @@ class Services:
         self.shares = Registry(self.catalog)
         self.table_maintenance = BackgroundTask(
             "tables",
-            partial(maintenance.look, self.catalog, self.documents),
+            partial(maintenance.run_pass, self.catalog, self.documents),
             every(clock, maintenance.EVERY_S),
             waits_first=True,
         )

@@ -44,7 +44,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Delivery(msgspec.Struct, frozen=True, array_like=True):
-    """What a target is owed by the rule with this id: a replica if there is a `destination`, else a notification."""
+    """What a target must get by the rule with this id: a replica if there is a `destination`, else a notification."""
 
     target: str
     rule: str
@@ -111,9 +111,9 @@ def withdrawn(entries: Entries, entry: OutboxEntry) -> Entries:
 
 
 def next_for(entries: Entries, target: str) -> tuple[OutboxEntry, Delivery] | None:
-    """The oldest confirmed change that a target is owed (spec: Send)."""
-    owed = ((entry, delivery) for entry in entries if entry.applied for delivery in entry.deliveries)
-    return next((pair for pair in owed if pair[1].target == target), None)
+    """The oldest confirmed change that is pending for a target (spec: Send)."""
+    pending = ((entry, delivery) for entry in entries if entry.applied for delivery in entry.deliveries)
+    return next((pair for pair in pending if pair[1].target == target), None)
 
 
 def delivered(entries: Entries, entry: OutboxEntry, delivery: Delivery) -> Entries:
@@ -130,7 +130,7 @@ _decode = msgspec.msgpack.Decoder(Entries).decode
 
 
 class Waiting(msgspec.Struct):
-    """How many changes a target is owed, and the time of the oldest."""
+    """How many changes are pending for a target, and the time of the oldest."""
 
     changes: int
     since_ms: int
@@ -144,7 +144,7 @@ class Outboxes:
         self._ids = 0
 
     def new_id(self) -> str:
-        """A text that is unique in the cluster. The time tells apart the lives of a node that lost its disk."""
+        """A text that is unique in the cluster. The time distinguishes the disk generations of a node."""
         self._ids += 1
         return f"{self._node.node_id}.{self._node.incarnation}.{self._ids}.{self._node.quorum_time().latest_ms:x}"
 
@@ -171,7 +171,7 @@ class Outboxes:
         return await self.update(path, lambda entries: withdrawn(entries, entry))
 
     async def waiting(self) -> AsyncIterator[tuple[str, str, Waiting]]:
-        """Each path with each target that it owes something. Raises NoQuorum."""
+        """Each path with each target for which it has pending changes. Raises NoQuorum."""
         async for path, box in walk(self._node, START):
             for target, summary in box.attributes:
                 yield path.removeprefix(START), target, Waiting(*map(int, summary.split()))

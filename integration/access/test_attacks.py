@@ -122,7 +122,7 @@ def test_a_dismissed_operator_cannot_finish_a_request(nodes: Attacked, alice: Ca
     assert held_open(user, line, b"{}", lambda: nodes.operator.query("DeleteAccessKey", **key)) == 403
 
 
-def test_a_stranger_is_refused_without_being_asked_for_a_large_lock(nodes: Attacked, alice: Caller) -> None:
+def test_an_outsider_is_refused_without_being_asked_for_a_large_lock(nodes: Attacked, alice: Caller) -> None:
     headers = {"Content-Length": "4000000", "Expect": "100-continue"}
     assert nodes.ask("n1", "PUT", f"/{alice.bucket()}/k?retention", None, headers).status == 403
 
@@ -164,7 +164,7 @@ def test_a_restore_gives_nobody_the_new_bucket_of_another_account(
     assert ask(mallory, f"GET /{bucket}").status == 403
 
 
-def test_a_tag_that_looks_sealed_does_not_spoil_backups(nodes: Attacked, mallory: Caller) -> None:
+def test_a_tag_that_looks_sealed_does_not_break_backups(nodes: Attacked, mallory: Caller) -> None:
     mallory.iam.create_user(UserName="tagged", Tags=[{"Key": "k", "Value": "amk1.0123456789abcdef.AAAA"}])
     backup = ask(nodes.operator, "POST /_admin/v1/configuration/export").json
     mallory.iam.delete_user(UserName="tagged")

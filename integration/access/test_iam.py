@@ -56,7 +56,7 @@ def is_public(nodes: IamNodes, path: str) -> bool:
     return {200: True, 403: False}[nodes.ask("n2", "GET", f"/{path}").status]
 
 
-# -- what went wrong in other servers
+# -- known bugs of other servers
 
 
 def test_an_implicit_denial_does_not_allow(owner: Caller) -> None:

@@ -47,7 +47,7 @@ def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(n
 
     nodes.keys.write_text("keys: [{access_key_id: AKIASECOND")
     wait_until(lambda: "reload refused" in nodes.log("n1"))
-    assert (old.status(), new.status()) == (403, 200), "a file with a fault leaves all as it was"
+    assert (old.status(), new.status()) == (403, 200), "an invalid file leaves all as it was"
 
     nodes.keys.chmod(0o644)
     nodes.write_keys(KEYS)

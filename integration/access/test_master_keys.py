@@ -1,4 +1,4 @@
-"""Master keys over a cluster's life: rotated, wrong, lost, kept in Vault, and all that is left beside the archive."""
+"""Master keys over time: rotated, wrong, lost, kept in Vault, and all that is left beside the archive."""
 
 import os
 import shutil

@@ -76,7 +76,7 @@ def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
 
 
 @pytest.mark.parametrize("who", ["nobody", "bob"])
-def test_whatever_is_served_a_stranger_gets_nothing_of_it(nodes: ClosedNodes, who: str) -> None:
+def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: ClosedNodes, who: str) -> None:
     requests = list(dict.fromkeys(served()))
     assert len(requests) > 60 and ("GET", f"/_/api/v1/blobs/{BUCKET}/{KEY}") in requests
     for method, target in requests:

@@ -99,7 +99,7 @@ def setting(**properties: str) -> dict[str, object]:
     return {"updates": [{"action": "set-properties", "updates": properties}]}
 
 
-def story(test: Callable[[Lake], Awaitable[None]]) -> Callable[[], None]:
+def with_lake(test: Callable[[Lake], Awaitable[None]]) -> Callable[[], None]:
     """Runs a test on a warehouse that has the table T."""
 
     async def run() -> None:

@@ -14,7 +14,7 @@ from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
 from impl.api.iceberg.api import OPERATIONS
 from impl.tests.moved import assert_moved
-from integration.lakehouse.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, story
+from integration.lakehouse.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, with_lake
 
 TO_BOB: Statement = {"Principal": {"AWS": "bob"}}
 VENDED = {"x-iceberg-access-delegation": "vended-credentials"}
@@ -30,15 +30,15 @@ async def put_policy(lake: Lake, level: str, *statements: Statement) -> None:
 
 
 async def reach(lake: Lake, loaded: Any, location: str) -> list[str]:
-    """What S3 lets the vended credentials in an answer do to an object."""
+    """What S3 lets the vended credentials in a response do to an object."""
     config = loaded["config"]
     session = await lake.directory.credential(config["s3.access-key-id"], config["s3.session-token"])
     may = (await lake.catalog.open("lake", session.identity, PROPERTIES)).authorizer.may
     return [verb for verb in ("Get", "Put", "Delete") if may(f"s3:{verb}Object", location.removeprefix("s3://lake/"))]
 
 
-@story
-async def test_a_stranger_is_refused_every_operation_whether_or_not_the_table_exists(lake: Lake) -> None:
+@with_lake
+async def test_an_outsider_is_refused_every_operation_whether_or_not_the_table_exists(lake: Lake) -> None:
     before = dict(lake.node.heads)
     for row, who, name in product(OPERATIONS, (BOB, ANONYMOUS), ("t", "missing")):
         body = new(name, namespace=["db"], source=named(name), destination=named("x"))
@@ -49,7 +49,7 @@ async def test_a_stranger_is_refused_every_operation_whether_or_not_the_table_ex
     assert_moved(lake.catalog.metrics, metrics.ICEBERG_DECISIONS)
 
 
-@story
+@with_lake
 async def test_each_role_allows_more_than_the_one_before(lake: Lake) -> None:
     await bind(lake, "TableReader", "catalog")
     steps = [
@@ -64,7 +64,7 @@ async def test_each_role_allows_more_than_the_one_before(lake: Lake) -> None:
     assert await lake.status("PUT catalog/storage-key", {}, BOB) == 403
 
 
-@story
+@with_lake
 async def test_a_denial_from_above_is_obeyed_at_load_and_at_vending_and_no_role_replaces_it(lake: Lake) -> None:
     secret = {"StringEquals": {"aws:ResourceTag/class": "secret"}}
     await put_policy(
@@ -84,7 +84,7 @@ async def test_a_denial_from_above_is_obeyed_at_load_and_at_vending_and_no_role_
     assert levels == ["the warehouse", "the warehouse", "db.t"]
 
 
-@story
+@with_lake
 async def test_a_policy_that_cannot_be_read_is_refused_and_once_stored_denies(lake: Lake) -> None:
     await bind(lake, "TableReader")
     misspelt = (deny("iceberg:LaodTable", **TO_BOB), deny("iceberg:*", "arn:obio:iceberg:::db/*", **TO_BOB))
@@ -100,7 +100,7 @@ async def test_a_policy_that_cannot_be_read_is_refused_and_once_stored_denies(la
     await lake.ok(f"GET {T}", {}, BOB)
 
 
-@story
+@with_lake
 async def test_rights_in_the_bucket_are_enough_only_until_there_is_a_policy(lake: Lake) -> None:
     ann = await lake.user("ann", allow("s3:*", f"{S3}lake/db/*"))
     question = {"principal": arn("user/ann"), "action": "LoadTable", "namespace": ["db"], "table": "t"}
@@ -110,13 +110,13 @@ async def test_rights_in_the_bucket_are_enough_only_until_there_is_a_policy(lake
         await bind(lake, "TableReader")
 
 
-@story
+@with_lake
 async def test_a_user_does_not_count_as_the_owner_who_may_put_a_table_anywhere(lake: Lake) -> None:
     ann, table = await lake.user("ann", allow("s3:*")), new("x", location="s3://lake/secret")
     assert [await lake.status(f"POST {TABLES}", table, who) for who in (ann, OWNER)] == [403, 200]
 
 
-@story
+@with_lake
 async def test_vended_credentials_reach_one_table_and_write_only_for_a_writer(lake: Lake) -> None:
     own = (await lake.metadata())["location"]
     for role, verbs in (("TableReader", ["Get"]), ("TableWriter", ["Get", "Put", "Delete"])):
@@ -129,7 +129,7 @@ async def test_vended_credentials_reach_one_table_and_write_only_for_a_writer(la
     assert await lake.status(f"GET {T}", {}, BOB) == 403
 
 
-@story
+@with_lake
 async def test_the_storage_key_is_not_lent_for_a_location_that_the_caller_chose(lake: Lake) -> None:
     """The files of a table that was moved out of reach are still below its old name."""
     hidden = await lake.ok(f"GET {T}")
@@ -166,7 +166,7 @@ async def test_the_storage_key_is_not_lent_for_a_location_that_the_caller_chose(
     await lake.ok("GET namespaces/vault/tables/t")
 
 
-@story
+@with_lake
 async def test_quota_and_encryption_prefix_hold_for_every_way_into_a_namespace(lake: Lake) -> None:
     await lake.ok("POST namespaces", {"namespace": ["safe"]})
     ways: list[tuple[str, object]] = [
@@ -183,7 +183,7 @@ async def test_quota_and_encryption_prefix_hold_for_every_way_into_a_namespace(l
     assert [each.json["metadata-location"][:17] for each in made if each.status == 200] == ["s3://lake/sealed/"] * 2
 
 
-@story
+@with_lake
 async def test_a_token_of_oauth_needs_the_secret_and_ends_with_its_hour_or_its_key(lake: Lake) -> None:
     ann = await lake.user("ann", allow("s3:*"))
     form = {"grant_type": "client_credentials", "client_id": ann.access_key_id, "client_secret": "wrong"}
@@ -196,7 +196,7 @@ async def test_a_token_of_oauth_needs_the_secret_and_ends_with_its_hour_or_its_k
     assert await lake.status(f"GET {T}", {}, ANONYMOUS, authorization=proof) == 401
 
 
-@story
+@with_lake
 async def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_tables(lake: Lake) -> None:
     ann = await lake.user("ann", allow("s3:*"), deny("s3:*", f"{S3}lake/db/99/"))
     body, decisions = (
@@ -211,7 +211,7 @@ async def test_other_requests_get_their_turn_while_a_policy_is_compared_with_man
     assert max(after - before for before, after in pairwise(seen)) == 1
 
 
-@story
+@with_lake
 async def test_a_header_that_the_catalog_ignores_satisfies_no_condition(lake: Lake) -> None:
     only_creates = allow("s3:PutObject", Condition={"Null": {"s3:if-none-match": False}})
     user = await lake.user("ann", allow("s3:GetObject"), only_creates)

@@ -24,7 +24,7 @@ from impl.services.catalog.formats.scans import Table
 from impl.services.catalog.formats.tables import TableChange
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
-from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T, new, setting, story
+from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T, new, setting, with_lake
 from tracegen.systems.amberio.features.appends import REBASING
 
 pytestmark = pytest.mark.gate
@@ -74,7 +74,7 @@ def padded(content: bytes, kind: object, value: object, codec: str = "null") -> 
     return output.getvalue()
 
 
-@story
+@with_lake
 async def test_the_owner_is_not_tricked_into_registering_a_location_that_a_writer_chose(lake: Lake) -> None:
     """The storage key would be lent for it, and a purge would empty it."""
     loaded = await lake.ok(f"GET {T}")
@@ -85,7 +85,7 @@ async def test_the_owner_is_not_tricked_into_registering_a_location_that_a_write
         assert await lake.status("POST namespaces/db/register", body) == status
 
 
-@story
+@with_lake
 async def test_a_file_that_is_denied_to_the_caller_is_not_signed_for_a_copy_or_a_query(lake: Lake) -> None:
     ann = await lake.user("ann", allow("iceberg:*"), deny("s3:GetObject", f"{S3}lake/*/secret"))
     await lake.ok("PUT catalog/storage-key")
@@ -100,19 +100,19 @@ async def test_a_file_that_is_denied_to_the_caller_is_not_signed_for_a_copy_or_a
     assert await lake.status(f"POST {T}/sign", moved, ann) == 403, "S3 takes headers from the query, too"
 
 
-@story
+@with_lake
 async def test_a_filter_for_a_group_is_refused_as_it_would_hide_nothing(lake: Lake) -> None:
     for name, status in (("user/group/ann", 200), ("group/analysts", 400)):
         assert await lake.status(f"POST {T}/data-filters", {"principals": [arn(name)], "row-filter": "n = 1"}) == status
 
 
-@story
+@with_lake
 async def test_a_table_whose_files_others_may_use_is_not_purged(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**{"gc.enabled": "false"}))
     assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}", f"DELETE {T}")] == [400, 200, 204]
 
 
-@story
+@with_lake
 async def test_a_slow_purge_spares_the_next_table_at_the_same_location(lake: Lake) -> None:
     other, commit, table = Lake(lake), lake.catalog.store._commit, new("x", location="s3://lake/x")
     await lake.ok(f"POST {TABLES}", table)
@@ -125,7 +125,7 @@ async def test_a_slow_purge_spares_the_next_table_at_the_same_location(lake: Lak
     await lake.ok(f"GET {TABLES}/x")
 
 
-@story
+@with_lake
 async def test_live_files_are_no_orphans_if_a_manifest_list_has_an_empty_block_or_is_cut_short(lake: Lake) -> None:
     whole = padded(lake.content(location := await fill(lake)), "long", 0)
     sync = whole[-16:]
@@ -135,33 +135,33 @@ async def test_live_files_are_no_orphans_if_a_manifest_list_has_an_empty_block_o
         assert not any(head.deleted for path, head in lake.node.heads.items() if path.startswith("lake/"))
 
 
-@story
+@with_lake
 async def test_a_small_avro_file_is_not_decoded_into_much(lake: Lake) -> None:
-    honest = lake.content(location := await fill(lake))
+    intact = lake.content(location := await fill(lake))
     for codec in ("deflate", "bzip2"):
         for size_bytes, status in ((10, 200), (2**20, 400)):
-            await lake.put(location[5:], padded(honest, "bytes", bytes(size_bytes), codec))
+            await lake.put(location[5:], padded(intact, "bytes", bytes(size_bytes), codec))
             with limited("decoding.AVRO_BYTES_MAX", 2**20):
                 assert await lake.status(f"POST {T}/plan") == status
 
 
-@story
+@with_lake
 async def test_an_append_is_not_rebased_if_any_number_of_values_fit_in_no_bytes(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**REBASING))
     first, late = await lake.append(1), await lake.append(2)
     await lake.ok(f"POST {T}", first)
-    honest = lake.content(location := f"{(await lake.metadata())['location']}/metadata/2-m0.avro")
+    intact = lake.content(location := f"{(await lake.metadata())['location']}/metadata/2-m0.avro")
     for items, value, status in (
         ("null", None, 409),
         ({"type": "fixed", "name": "f", "size": 0}, b"", 409),
         ({"type": "record", "name": "r", "fields": []}, dict[str, int](), 409),
         ("long", 1, 200),
     ):
-        await lake.put(location[5:], padded(honest, {"type": "array", "items": items}, [value] * 1000))
+        await lake.put(location[5:], padded(intact, {"type": "array", "items": items}, [value] * 1000))
         assert await lake.status(f"POST {T}", late) == status
 
 
-@story
+@with_lake
 async def test_a_negative_length_does_not_turn_the_decoder_back(lake: Lake) -> None:
     """In an array, it would go round for ever."""
     content = padded(lake.content(location := await fill(lake)), {"type": "long", "doc": "x"}, -1)
@@ -169,7 +169,7 @@ async def test_a_negative_length_does_not_turn_the_decoder_back(lake: Lake) -> N
     assert await lake.status(f"POST {T}/plan") == 400
 
 
-@story
+@with_lake
 async def test_rows_are_merged_by_their_decoded_size_whatever_the_manifest_claims(lake: Lake) -> None:
     await fill(lake, files=5)
     plan = {"compact-below-bytes": 10**6}
@@ -181,7 +181,7 @@ async def test_rows_are_merged_by_their_decoded_size_whatever_the_manifest_claim
     assert [each["data-file"]["record-count"] for each in tasks] == [2000, 2000, 1000]
 
 
-@story
+@with_lake
 async def test_all_that_the_server_derives_from_encrypted_files_is_encrypted(lake: Lake) -> None:
     await fill(lake, files=2)
     loaded, method = await lake.ok(f"GET {T}"), Method("aws:kms", AWS_MANAGED_KEY)
@@ -202,7 +202,7 @@ async def test_all_that_the_server_derives_from_encrypted_files_is_encrypted(lak
         assert [each and each.method for each in written] == [method] * 4, "rows, manifest, list and metadata"
 
 
-@story
+@with_lake
 async def test_a_forged_metadata_log_has_no_other_file_deleted(lake: Lake) -> None:
     await fill(lake)
     loaded = await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
@@ -213,7 +213,7 @@ async def test_a_forged_metadata_log_has_no_other_file_deleted(lake: Lake) -> No
     assert lake.content(rows)
 
 
-@story
+@with_lake
 async def test_a_renamed_user_keeps_its_denials_and_its_data_filter(lake: Lake) -> None:
     ann = await lake.user("ann", allow("iceberg:*"))
     denial = {"Effect": "Deny", "Principal": {"AWS": arn("user/ann")}, "Action": "iceberg:GetTags", "Resource": "*"}

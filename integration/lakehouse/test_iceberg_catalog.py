@@ -205,8 +205,8 @@ def test_a_table_moves_to_another_namespace_and_names_may_have_spaces(nodes: Clo
     source, there = {"namespace": ["db"], "name": "moving"}, {"namespace": ["my db"], "name": "a+b c"}
     assert ask(nodes, "POST", "tables/rename", {"source": source, "destination": there}).status == 204
     assert ask(nodes, "GET", "namespaces/db/tables/moving").status == 404
-    for spelled in ("namespaces/my+db/tables/a%2Bb+c", "namespaces/my%20db/tables/a%2Bb%20c"):
-        assert ask(nodes, "POST", spelled, setting(spelled)).status == 200
+    for version_text in ("namespaces/my+db/tables/a%2Bb+c", "namespaces/my%20db/tables/a%2Bb%20c"):
+        assert ask(nodes, "POST", version_text, setting(version_text)).status == 200
     absent = {"requirements": [], "updates": [{"action": "remove-properties", "removals": ["gone"]}]}
     assert ask(nodes, "POST", "namespaces/my+db/tables/a%2Bb+c", absent).status == 200
 

@@ -11,11 +11,11 @@ from impl.services.catalog import maintenance, store
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats.properties import expired_snapshots
 from impl.tests.moved import assert_moved
-from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, story
+from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, with_lake
 from tracegen.systems.amberio.features.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 
 
-@story
+@with_lake
 async def test_the_metadata_of_a_commit_is_in_the_bucket_and_sequence_numbers_count_snapshots(lake: Lake) -> None:
     for number in (1, 2):
         await lake.ok(f"POST {T}", await lake.append(10 * number))
@@ -27,7 +27,7 @@ async def test_the_metadata_of_a_commit_is_in_the_bucket_and_sequence_numbers_co
     assert_moved(lake.catalog.metrics, metrics.ICEBERG_CHANGES, metrics.ICEBERG_TABLE_SIZE, metrics.ICEBERG_REPORTS)
 
 
-@story
+@with_lake
 async def test_minus_one_selects_what_the_commit_added_even_if_its_id_is_taken_or_it_is_known(lake: Lake) -> None:
     for column, wanted in (("a", 1), ("b", 2), ("n", 0)):
         schema = json.loads(json.dumps(SCHEMA).replace('"n"', f'"{column}"')) | {"schema-id": 1}
@@ -53,7 +53,7 @@ async def cut_off(lake: Lake, writes: int, lands: bool, body: object, key: dict[
     return was_cut_off
 
 
-@story
+@with_lake
 async def test_wherever_a_transaction_breaks_off_it_is_atomic_and_its_retry_applies_it_once(lake: Lake) -> None:
     await lake.ok("POST namespaces", {"namespace": ["other"]})
     await lake.ok("POST namespaces/other/tables", new("t"))
@@ -70,11 +70,11 @@ async def test_wherever_a_transaction_breaks_off_it_is_atomic_and_its_retry_appl
             await lake.ok("POST transactions/commit", body, **key)
         assert await commits() == {done + 1}
     lake.clock.ahead_s = 86_400 * 3650
-    await maintenance.look(lake.catalog, DOCUMENTS)
+    await maintenance.run_pass(lake.catalog, DOCUMENTS)
     assert not (await lake.node.list(store.RECORDS, 10, None, False)).items
 
 
-@story
+@with_lake
 async def test_a_commit_that_overtakes_a_stalled_transaction_aborts_it_and_neither_is_lost(lake: Lake) -> None:
     await lake.ok(f"POST {TABLES}", new("u"))
     write, overtaken = lake.catalog.store._write, list[Any]()
@@ -90,7 +90,7 @@ async def test_a_commit_that_overtakes_a_stalled_transaction_aborts_it_and_neith
     assert (await lake.metadata())["properties"] == {"alone": "1", "both": "1"}
 
 
-@story
+@with_lake
 async def test_a_key_that_may_have_been_forgotten_is_not_applied_again(lake: Lake) -> None:
     with patch.object(store, "KEYS_MAX", 2):
         statuses = [await lake.status(f"POST {T}", setting(n=str(n)), **idempotency_key(n, 0)) for n in (1, 2, 3, 2, 1)]
@@ -98,7 +98,7 @@ async def test_a_key_that_may_have_been_forgotten_is_not_applied_again(lake: Lak
     assert await lake.status(f"POST {T}", setting(n="4"), **idempotency_key(2**47, 0)) == 400
 
 
-@story
+@with_lake
 async def test_late_appends_are_rebased_once_each_if_the_namespace_asks_for_it(lake: Lake) -> None:
     commits = [await lake.append(id_) for id_ in (7, 8, 9)]
     assert [await lake.status(f"POST {T}", each) for each in commits] == [200, 409, 409]
@@ -110,7 +110,7 @@ async def test_late_appends_are_rebased_once_each_if_the_namespace_asks_for_it(l
     assert [each["snapshot-id"] for each in snapshots] == [7, 8, 9]
 
 
-@story
+@with_lake
 async def test_only_a_plain_append_is_rebased_and_only_over_others(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**REBASING))
     await lake.ok(f"POST {T}", await lake.append(1))
@@ -127,7 +127,7 @@ async def test_only_a_plain_append_is_rebased_and_only_over_others(lake: Lake) -
     assert [await lake.status(f"POST {T}", each) for each in (deleting, plain)] == [200, 409]
 
 
-@story
+@with_lake
 async def test_a_slow_commit_whose_metadata_was_removed_as_an_orphan_starts_again(lake: Lake) -> None:
     other, commit, removed = Lake(lake), lake.catalog.store._commit, list[Any]()
 
@@ -141,18 +141,18 @@ async def test_a_slow_commit_whose_metadata_was_removed_as_an_orphan_starts_agai
     assert removed == [{"removed-orphans": 1}] and (await lake.metadata())["properties"] == {"n": "1"}
 
 
-@story
+@with_lake
 async def test_a_schedule_runs_when_it_is_due(lake: Lake) -> None:
     await lake.ok(f"PUT {T}/maintenance", {"every-s": 100, "expire-after-s": 0})
     for id_, ahead_s, left in ((1, 0, 1), (2, 0, 2), (3, 200, 1)):
         await lake.ok(f"POST {T}", await lake.append(id_))
         lake.clock.ahead_s = ahead_s
-        await maintenance.look(lake.catalog, DOCUMENTS)
+        await maintenance.run_pass(lake.catalog, DOCUMENTS)
         assert (await lake.ok(f"GET {T}/maintenance"))["snapshots"] == left
     assert_moved(lake.catalog.metrics, metrics.ICEBERG_MAINTENANCE)
 
 
-@story
+@with_lake
 async def test_nothing_is_an_orphan_while_a_manifest_list_is_unreadable(lake: Lake) -> None:
     await lake.ok(f"POST {T}", commit := await lake.append(1))
     await lake.put(commit["updates"][0]["snapshot"]["manifest-list"][5:], b"Obj\x01\x02\xfe\xff\xff\xff\x07")
@@ -170,7 +170,7 @@ def test_expiry_keeps_tags_young_snapshots_and_what_each_branch_asks_for() -> No
     assert expired_snapshots({"snapshots": snapshots, "refs": refs}, now_ms=10, age_ms=3, keep=1) == [1, 3, 6, 7]
 
 
-@story
+@with_lake
 async def test_metadata_files_are_deleted_as_they_leave_the_log_if_the_table_says_so(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
     for number in "0123":
@@ -183,7 +183,7 @@ async def test_metadata_files_are_deleted_as_they_leave_the_log_if_the_table_say
         assert live == logged and len(live) == 3
 
 
-@story
+@with_lake
 async def test_a_request_survives_the_deletion_of_the_metadata_file_that_it_was_about_to_read(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
 
@@ -198,7 +198,7 @@ async def test_a_request_survives_the_deletion_of_the_metadata_file_that_it_was_
         await lake.ok(line, setting(b="c"))
 
 
-@story
+@with_lake
 async def test_a_property_that_the_catalog_would_ignore_is_refused(lake: Lake) -> None:
     for name, value in {
         "write.metadata.compression-codec": "gzip",
@@ -215,7 +215,7 @@ async def test_a_property_that_the_catalog_would_ignore_is_refused(lake: Lake) -
             assert reply.status == 400 and name in reply.json["error"]["message"]
 
 
-@story
+@with_lake
 async def test_expiry_retains_what_the_properties_of_the_table_retain(lake: Lake) -> None:
     for snapshot_id in (1, 2, 3, 4):
         await lake.ok(f"POST {T}", await lake.append(snapshot_id))

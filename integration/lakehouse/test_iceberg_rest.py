@@ -3,7 +3,7 @@
 from typing import Any
 
 from impl.services.catalog import maintenance
-from integration.lakehouse.iceberg_rig import DOCUMENTS, TABLES, Lake, T, named, new, setting, story
+from integration.lakehouse.iceberg_rig import DOCUMENTS, TABLES, Lake, T, named, new, setting, with_lake
 
 VIEWS = "namespaces/db/views"
 
@@ -21,7 +21,7 @@ def requiring(kind: str, **fields: object) -> dict[str, object]:
     return {"requirements": [{"type": f"assert-{kind}"} | (fields or {kind: 77})]}
 
 
-@story
+@with_lake
 async def test_each_refusal_has_its_status_and_message(lake: Lake) -> None:
     await lake.ok(f"POST {VIEWS}", view("v"))
     cases: list[tuple[str, object, int, str]] = [
@@ -55,7 +55,7 @@ async def test_each_refusal_has_its_status_and_message(lake: Lake) -> None:
         assert error["code"] == status and text in error["message"], (line, error)
 
 
-@story
+@with_lake
 async def test_a_view_is_replaced_renamed_registered_and_dropped(lake: Lake) -> None:
     await lake.ok(f"POST {VIEWS}", view("v"))
     for sql, wanted in (("select 2", 2), ("select 1", 1)):
@@ -80,7 +80,7 @@ async def paged(lake: Lake, url: str, field: str, size: int) -> list[Any]:
     return found
 
 
-@story
+@with_lake
 async def test_pages_of_any_size_have_each_name_once(lake: Lake) -> None:
     names = ["a", "a b", "a!", "a.b", "a/b", "ü"]
     for name in names:
@@ -94,7 +94,7 @@ async def test_pages_of_any_size_have_each_name_once(lake: Lake) -> None:
         )
 
 
-@story
+@with_lake
 async def test_a_table_is_not_sent_again_until_it_changes(lake: Lake) -> None:
     etag = (await lake.ask(f"GET {T}")).headers["ETag"]
     assert await lake.status(f"GET {T}", if_none_match=etag) == 304
@@ -102,25 +102,25 @@ async def test_a_table_is_not_sent_again_until_it_changes(lake: Lake) -> None:
     assert await lake.status(f"GET {T}", if_none_match=etag) == 200
 
 
-@story
+@with_lake
 async def test_a_request_without_a_prefix_uses_the_bucket_named_warehouse(lake: Lake) -> None:
     await lake.bucket("warehouse")
     await lake.ok("POST /namespaces", {"namespace": ["plain"]})
     assert await lake.status("GET /warehouse/namespaces/plain") == 200
 
 
-@story
+@with_lake
 async def test_a_new_bucket_has_nothing_of_an_earlier_one_of_its_name(lake: Lake) -> None:
     await lake.bucket("lake", creation_id="2")
     assert (await lake.ok("GET namespaces"))["namespaces"] == []
-    await maintenance.look(lake.catalog, DOCUMENTS)
+    await maintenance.run_pass(lake.catalog, DOCUMENTS)
     assert not (await lake.node.list("/i/", 10, None, False)).items
 
 
-@story
+@with_lake
 async def test_the_tables_of_a_bucket_that_may_only_be_hidden_are_kept(lake: Lake) -> None:
     await lake.put("/logs/not-configured", b"")
     hidden = lake.node.heads.pop("/b/lake")
-    await maintenance.look(lake.catalog, DOCUMENTS)
+    await maintenance.run_pass(lake.catalog, DOCUMENTS)
     lake.node.heads["/b/lake"] = hidden
     assert await lake.metadata()

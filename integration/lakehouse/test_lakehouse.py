@@ -58,7 +58,7 @@ def lake(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lake]:
 
 
 def query(profile: Any, table: str, share: str = "partners", **body: object) -> Any:
-    """The lines of an answer after protocol and metadata, or the status of a refusal."""
+    """The lines of a response after protocol and metadata, or the status of a refusal."""
     url = f"{profile['endpoint']}/shares/{share}/schemas/db/tables/{table}/query"
     reply = urllib3.request(
         "POST", url, json=body, headers={"Authorization": f"Bearer {profile['bearerToken']}"}, timeout=60

@@ -11,7 +11,7 @@ from integration.support.s3_identities import outcome, policy_of, who
 
 def test_a_bucket_is_its_makers_alone(nodes: S3Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    for stranger in (who(nodes, "other"), who(nodes, "nobody")):
+    for outsider in (who(nodes, "other"), who(nodes, "nobody")):
         for operation, arguments in (
             ("get_object", {"Key": "k"}),
             ("get_object", {"Key": "missing"}),
@@ -25,9 +25,9 @@ def test_a_bucket_is_its_makers_alone(nodes: S3Nodes, s3: Any, bucket: str) -> N
             ("put_bucket_versioning", {"VersioningConfiguration": {"Status": "Enabled"}}),
             ("delete_bucket", {}),
         ):
-            assert outcome(getattr(stranger, operation), Bucket=bucket, **arguments) == "AccessDenied", operation
+            assert outcome(getattr(outsider, operation), Bucket=bucket, **arguments) == "AccessDenied", operation
         with refused("NoSuchBucket", 404):
-            stranger.list_objects_v2(Bucket="never-made")
+            outsider.list_objects_v2(Bucket="never-made")
     assert bucket not in [found["Name"] for found in who(nodes, "other").list_buckets()["Buckets"]]
     with refused("AccessDenied", 403):
         who(nodes, "nobody").list_buckets()
@@ -86,12 +86,12 @@ def test_what_is_public_can_be_read_by_everybody_and_no_more(nodes: S3Nodes, s3:
         assert outcome(other.upload_part_copy, **arguments) == expected
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
     for name in ("other", "nobody"):
-        stranger = who(nodes, name)
-        keys = [item["Key"] for item in stranger.list_objects_v2(Bucket=bucket)["Contents"]]
+        outsider = who(nodes, name)
+        keys = [item["Key"] for item in outsider.list_objects_v2(Bucket=bucket)["Contents"]]
         assert keys == ["private", "public", "uploaded"]
-        assert outcome(stranger.get_object, Bucket=bucket, Key="private") == "AccessDenied"
-        assert outcome(stranger.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
-        assert outcome(stranger.put_object, Bucket=bucket, Key="new", Body=b"") == "AccessDenied"
+        assert outcome(outsider.get_object, Bucket=bucket, Key="private") == "AccessDenied"
+        assert outcome(outsider.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
+        assert outcome(outsider.put_object, Bucket=bucket, Key="new", Body=b"") == "AccessDenied"
     s3.put_object(Bucket=bucket, Key="public", Body=b"no longer")
     assert nodes.ask("n1", "GET", f"/{bucket}/public").status == 403
 

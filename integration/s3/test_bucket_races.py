@@ -110,12 +110,12 @@ def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: S3Nodes, 
             assert sorted(entry["VersionId"] for entry in there) == sorted(responses)
 
 
-def _make_version(way: str, client: Any, bucket: str, answers: list[str]) -> None:
-    """Make a version, or a delete marker, of the key `k`; add its id to `answers` once it is acknowledged."""
+def _make_version(way: str, client: Any, bucket: str, responses: list[str]) -> None:
+    """Make a version, or a delete marker, of the key `k`; add its id to `responses` once it is acknowledged."""
     if way == "version":
-        answers.append(client.put_object(Bucket=bucket, Key="k", Body=BODY)["VersionId"])
+        responses.append(client.put_object(Bucket=bucket, Key="k", Body=BODY)["VersionId"])
     else:
-        answers.append(client.delete_object(Bucket=bucket, Key="k")["VersionId"])
+        responses.append(client.delete_object(Bucket=bucket, Key="k")["VersionId"])
 
 
 def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: S3Nodes, s3: Any) -> None:

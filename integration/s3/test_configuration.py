@@ -79,20 +79,20 @@ RULES = [
 def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: S3Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", ACL="public-read")
     ours, theirs = {"Origin": "https://a.example"}, {"Origin": "https://a.example.net"}
-    wish = {"Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "Content-Type, x-amz-date"}
+    preflight = {"Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "Content-Type, x-amz-date"}
     path = f"/{bucket}/any key".replace(" ", "%20")
-    assert nodes.ask("n1", "OPTIONS", path, headers=ours | wish).status == 403
+    assert nodes.ask("n1", "OPTIONS", path, headers=ours | preflight).status == 403
     assert "vary" not in nodes.ask("n1", "GET", f"/{bucket}/k", headers=ours).headers
     s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": RULES})
     for node in nodes.names:
         assert nodes.client(node).get_bucket_cors(Bucket=bucket)["CORSRules"] == RULES
-        reply = nodes.ask(node, "OPTIONS", path, headers=ours | wish)
+        reply = nodes.ask(node, "OPTIONS", path, headers=ours | preflight)
         assert reply.status == 200 and reply.body == b""
         assert reply.headers["access-control-allow-origin"] == "https://a.example"
         assert reply.headers["access-control-allow-methods"] == "GET, PUT"
         assert reply.headers["access-control-allow-headers"] == "content-type, x-amz-date"
         assert reply.headers["access-control-max-age"] == "60"
-        refusal = nodes.ask(node, "OPTIONS", path, headers=theirs | wish)
+        refusal = nodes.ask(node, "OPTIONS", path, headers=theirs | preflight)
         assert refusal.status == 403 and b"<Code>AccessForbidden</Code>" in refusal.body
         assert "access-control-allow-origin" not in refusal.headers
         for key, status in (("k", 200), ("hidden", 403)):
@@ -105,8 +105,8 @@ def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: S3Nodes, s3: 
         reply = nodes.ask(node, "HEAD", f"/{bucket}/k", headers=theirs)
         assert reply.headers["access-control-allow-origin"] == "*"
         assert nodes.ask(node, "OPTIONS", path, headers=ours).status == 400
-        assert nodes.ask(node, "OPTIONS", "/never-made/k", headers=ours | wish).status == 403
-        assert nodes.ask(node, "OPTIONS", "/", headers=ours | wish).status == 403
+        assert nodes.ask(node, "OPTIONS", "/never-made/k", headers=ours | preflight).status == 403
+        assert nodes.ask(node, "OPTIONS", "/", headers=ours | preflight).status == 403
     s3.delete_bucket_cors(Bucket=bucket)
     with refused("NoSuchCORSConfiguration", 404):
         s3.get_bucket_cors(Bucket=bucket)

@@ -52,7 +52,7 @@ def test_requests_are_counted_by_what_s3_calls_them(nodes: S3Nodes) -> None:
     assert 200_000 <= found['amberio_http_sent_bytes_total{operation="s3_get_object"}'] < 210_000
 
 
-def test_strangers_cannot_make_new_series(nodes: S3Nodes) -> None:
+def test_outsiders_cannot_make_new_series(nodes: S3Nodes) -> None:
     for name in ("first", "second", "third"):
         nodes.ask("n1", "GET", f"/{name}-bucket/k?{name}")
         nodes.ask("n1", "GET", "/bucket", headers={"x-amz-content-sha256": name, "Authorization": name})

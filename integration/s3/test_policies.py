@@ -66,7 +66,7 @@ MAY = """
     from here in the clear  other   get delete                            miss=AccessDenied
     from here in the clear  nobody  get delete                            miss=AccessDenied
 """
-"""A policy, a caller, the operations that it may use, and the answer for a missing key."""
+"""A policy, a caller, the operations that it may use, and the response for a missing key."""
 
 
 @pytest.mark.parametrize("name", POLICIES)

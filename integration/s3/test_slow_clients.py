@@ -40,7 +40,7 @@ def head(method: str, target: str, *headers: str, secret: str = "alice-secret-01
 
 
 def reply(client: socket.socket) -> tuple[bytes, bytes]:
-    """The head and the body of the next answer."""
+    """The head and the body of the next response."""
     received = b""
     while b"\r\n\r\n" not in received:
         piece = client.recv(65536)
@@ -80,7 +80,7 @@ def test_an_upload_that_trickles_gets_request_timeout(nodes: S3Nodes) -> None:
         client.sendall(head("PUT", "/bucket/trickled", "Content-Length: 200000"))
         client.settimeout(0.3)
         received = b""
-        for _ in range(100):  # a byte every 0.3 s until there is an answer, so the body never stalls
+        for _ in range(100):  # a byte every 0.3 s until there is a response, so the body never stalls
             try:
                 received = client.recv(65536)
                 break

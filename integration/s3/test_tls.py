@@ -297,7 +297,7 @@ def _with(files: dict[str, str], **other: Path) -> dict[str, str]:
     return files | {name: str(file) for name, file in other.items()}
 
 
-def test_a_certificate_that_cannot_be_used_is_a_clear_fault(tmp_path: Path) -> None:
+def test_a_certificate_that_cannot_be_used_is_a_clear_error(tmp_path: Path) -> None:
     own, other = certificate(tmp_path, "own"), certificate(tmp_path, "other")
     locked = certificate(tmp_path, "locked", b"password")
     open_key, text = tmp_path / "open.key", tmp_path / "text"
@@ -306,7 +306,7 @@ def test_a_certificate_that_cannot_be_used_is_a_clear_fault(tmp_path: Path) -> N
     text.write_text("this is no certificate")
     broken = tmp_path / "broken.pem"
     broken.write_text("-----BEGIN CERTIFICATE-----\nnonsense\n-----END CERTIFICATE-----\n")
-    for files, fault in (
+    for files, problem in (
         (_with(own, certificate_file=tmp_path / "none"), "none: cannot be read: No such file"),
         (_with(own, key_file=tmp_path / "none"), "none: cannot be read: No such file"),
         (_with(own, certificate_file=text), "text: a certificate is not in it"),
@@ -317,7 +317,7 @@ def test_a_certificate_that_cannot_be_used_is_a_clear_fault(tmp_path: Path) -> N
     ):
         with pytest.raises(ConfigError) as refused:
             server_context(TlsSettings(Path(files["certificate_file"]), Path(files["key_file"])))
-        assert fault in str(refused.value)
+        assert problem in str(refused.value)
 
 
 def test_a_node_does_not_start_with_another_ones_key(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """Runs of S3 clients are replayed through the spec: real processes and simulated ones, with a node killed.
 
-The clients' answers about versions are judged too, so a server that breaks a promise about versions is refused.
+The clients' answers about versions are checked too, so a server that breaks a promise about versions is refused.
 """
 
 import subprocess
@@ -68,7 +68,7 @@ def test_the_traces_tell_of_versions_markers_and_amendments(run: Path) -> None:
 @pytest.mark.parametrize("mutant", ["version-not-kept", "newest-version-deleted", "version-ignored"])
 def test_clients_see_that_a_server_breaks_a_promise_on_versions(mutant: str, tmp_path: Path) -> None:
     run = run_of_simulator(tmp_path / "run", SCENARIO, mutants=[mutant])
-    assert {fault.name for fault in find_anomalies(run)} & {"version-kept", "version-gone", "one-content"}
+    assert {problem.name for problem in find_anomalies(run)} & {"version-kept", "version-gone", "one-content"}
 
 
 def test_what_only_clients_see_is_refused_though_the_spec_allows_the_traces(tmp_path: Path) -> None:

@@ -162,9 +162,9 @@ def read_credential(text: str, timestamp: str, wrong: type[S3Error]) -> tuple[st
     """Parse `KEY/DATE/REGION/SERVICE/aws4_request` into access key id and scope. Raises `wrong`."""
     if len(text) > CREDENTIAL_CHARACTERS_MAX:
         raise wrong(f"the credential has more than {CREDENTIAL_CHARACTERS_MAX} characters")
-    access_key_id, scope, fault = _split_credential(text)
-    if fault:
-        raise wrong(fault)
+    access_key_id, scope, problem = _split_credential(text)
+    if problem:
+        raise wrong(problem)
     if scope.date != timestamp[:8]:
         raise wrong(f"the credential's date is {scope.date[:9]!r}; it is not that of the request, {timestamp[:8]!r}")
     return access_key_id, scope
@@ -177,10 +177,10 @@ def _split_credential(text: str) -> tuple[str, Scope, str]:
     if len(scope) != 4 or not access_key_id:
         return "", Scope("", "", ""), f"the credential is mal-formed; use KEY/YYYYMMDD/REGION/{SERVICE}/{TERMINATOR}"
     date, region, service, terminator = scope
-    fault = ""
+    problem = ""
     if terminator != TERMINATOR:
-        fault = f"the credential's terminator is {terminator[:40]!r}; it must be {TERMINATOR!r}"
-    return access_key_id, Scope.of(date, region, service), fault
+        problem = f"the credential's terminator is {terminator[:40]!r}; it must be {TERMINATOR!r}"
+    return access_key_id, Scope.of(date, region, service), problem
 
 
 def epoch_s(timestamp: str) -> int | None:

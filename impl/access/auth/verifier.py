@@ -321,8 +321,8 @@ class Verifier:
         elif now_s > claim.expires_s:
             raise RequestExpired(Expires=_iso(claim.expires_s), ServerTime=_iso(now_s))
         texts = [
-            version_2.string_to_sign(method, spelled, query, headers, claim)
-            for spelled in version_2.spellings(resource)
+            version_2.string_to_sign(method, version_text, query, headers, claim)
+            for version_text in version_2.spellings(resource)
         ]
         identity = await self.check_v2(claim, texts, _token(canonical_pairs(query), headers))
         payload = payload_of(declared_payload(headers), headers.get(b"content-encoding", b""), None)

@@ -25,8 +25,8 @@ _SUB_RESOURCES: Final = """
     retention select select-type session storageClass tagging torrent uploadId uploads versionId versioning versions
     website
 """
-_ANSWERED: Final = "content-type content-language content-disposition content-encoding cache-control expires"
-SIGNED_ARGUMENTS: Final = frozenset((*_SUB_RESOURCES.split(), *(f"response-{name}" for name in _ANSWERED.split())))
+_OVERRIDES: Final = "content-type content-language content-disposition content-encoding cache-control expires"
+SIGNED_ARGUMENTS: Final = frozenset((*_SUB_RESOURCES.split(), *(f"response-{name}" for name in _OVERRIDES.split())))
 """The query arguments that are signed."""
 _QUERY: Final = ("AWSAccessKeyId", "Signature", "Expires")
 

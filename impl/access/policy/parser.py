@@ -73,7 +73,7 @@ class _Document(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fie
 
 @memoize()
 def parse(document: bytes, bucket: str) -> Policy:
-    """Parse a bucket's policy; results are cached. Raises MalformedPolicy, which states the fault."""
+    """Parse a bucket's policy; results are cached. Raises MalformedPolicy, which says what is wrong."""
 
     def checked(parsed: _Statement) -> Principals:
         actions, is_not_action = _actions(parsed)
@@ -334,7 +334,7 @@ def _check_key(statement: Statement, name: str, key: ConditionKey, service: str 
 
 
 def _includes_any(statement: Statement, actions: Iterable[str], service: str | None) -> bool:
-    """Whether a statement includes any of these actions. One that names an unknown service is not judged."""
+    """Whether a statement includes any of these actions. One that names an unknown service is not checked."""
     named = {pattern.partition(":")[0] for pattern in statement.actions.patterns if not statement.actions.negated}
     if named - SERVICES - {"*"}:
         return True

@@ -38,7 +38,7 @@ def matches(pattern: str, text: str) -> bool:
     if "?" not in pattern:
         return _fits(pattern.split("*"), text)
     everywhere = (1 << (len(text) + 1)) - 1
-    places = _places(text)
+    places = _positions(text)
     reached = 1  # bit n: the pattern so far matches the first n characters of the text
     for character in pattern:
         if character == "*":
@@ -69,7 +69,7 @@ def _fits(pieces: list[str], text: str) -> bool:
 
 
 @lru_cache(maxsize=8)
-def _places(text: str) -> dict[str, int]:
+def _positions(text: str) -> dict[str, int]:
     """The positions of each character: bit n for position n. Cached, as a policy matches many patterns against one
     text.
     """

@@ -78,12 +78,12 @@ def test_a_policy_that_can_no_longer_be_read_can_be_replaced(action: str) -> Non
 
 @given(actions)
 def test_public_read_opens_reading_and_nothing_else(action: str) -> None:
-    stranger = authorizer(BOB, acl=PUBLIC_READ)
+    outsider = authorizer(BOB, acl=PUBLIC_READ)
     if action in ON_BUCKETS:
-        assert stranger.may(action) == (action in PUBLIC_READS)
+        assert outsider.may(action) == (action in PUBLIC_READS)
     else:
-        assert not stranger.may(action, "k")
-        assert bool(stranger.decide(action, "k", stored=StoredObject(PUBLIC_READ))) == (action in PUBLIC_READS)
+        assert not outsider.may(action, "k")
+        assert bool(outsider.decide(action, "k", stored=StoredObject(PUBLIC_READ))) == (action in PUBLIC_READS)
 
 
 @pytest.mark.parametrize(
@@ -110,8 +110,8 @@ def test_a_policy_can_require_each_of_many_deletes_to_be_conditional(etag: str |
         "Effect": "Allow", "Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::b/*",
         "Condition": {"Null": {"s3:if-match": "false"}},
     }  # fmt: skip
-    stranger = authorizer(BOB, policy=json.dumps({"Statement": allow}))
-    assert stranger.may("s3:DeleteObject", "k", if_match=etag) == (etag is not None)
+    outsider = authorizer(BOB, policy=json.dumps({"Statement": allow}))
+    assert outsider.may("s3:DeleteObject", "k", if_match=etag) == (etag is not None)
 
 
 def test_what_a_policy_says_about_a_request_is_evaluated_once_for_all_its_objects(
@@ -129,17 +129,17 @@ def test_what_a_policy_says_about_a_request_is_evaluated_once_for_all_its_object
     allow = {
         "Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::b/*", "Condition": both,
     }  # fmt: skip
-    stranger = authorizer(BOB, policy=json.dumps({"Statement": allow}))
-    allowed = [stranger.may("s3:DeleteObject", f"k{number}", if_match="*" if number else None) for number in range(9)]
+    outsider = authorizer(BOB, policy=json.dumps({"Statement": allow}))
+    allowed = [outsider.may("s3:DeleteObject", f"k{number}", if_match="*" if number else None) for number in range(9)]
     assert allowed == [True, *[False] * 8]
     assert (evaluated.count("aws:sourceip"), evaluated.count("s3:if-match")) == (1, 9)
 
 
 def test_a_name_that_is_longer_than_any_key_is_not_compared_with_a_policy() -> None:
-    stranger = authorizer(BOB, policy=json.dumps({"Statement": DENY_ALL}))
-    assert not stranger.may("s3:DeleteObject", "k" * 1024)
+    outsider = authorizer(BOB, policy=json.dumps({"Statement": DENY_ALL}))
+    assert not outsider.may("s3:DeleteObject", "k" * 1024)
     with pytest.raises(InvalidRequest, match="5000 characters"):
-        stranger.may("s3:DeleteObject", "k" * 5000)
+        outsider.may("s3:DeleteObject", "k" * 5000)
 
 
 @given(st.sampled_from(["v1", "v2", None]))
@@ -148,5 +148,5 @@ def test_a_condition_sees_the_version_that_is_asked_for(version: str | None) -> 
         "Effect": "Allow", "Principal": "*", "Action": "s3:DeleteObjectVersion", "Resource": "arn:aws:s3:::b/*",
         "Condition": {"StringEquals": {"s3:VersionId": "v1"}},
     }  # fmt: skip
-    stranger = authorizer(BOB, policy=json.dumps({"Statement": allow}))
-    assert stranger.may("s3:DeleteObjectVersion", "k", version) == (version == "v1")
+    outsider = authorizer(BOB, policy=json.dumps({"Statement": allow}))
+    assert outsider.may("s3:DeleteObjectVersion", "k", version) == (version == "v1")

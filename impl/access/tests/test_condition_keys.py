@@ -109,7 +109,7 @@ def test_a_condition_that_cannot_work_is_refused_in_any_policy(statement: Statem
         when(deny, "*", "StringEquals", "issuer.example/realm:sub", "a"),
     ],
 )
-def test_one_fitting_action_is_enough_and_other_services_are_not_judged(statement: Statement) -> None:
+def test_one_fitting_action_is_enough_and_other_services_are_not_checked(statement: Statement) -> None:
     assert parse_identity(document(statement), "a policy").keys
 
 

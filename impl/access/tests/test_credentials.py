@@ -1,4 +1,4 @@
-"""The credentials file: all faults are reported at once, and no fault, repr or error shows a possible secret."""
+"""The credentials file: all errors are reported at once, and no repr or error shows a possible secret."""
 
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ def read(directory: Path, content: object, mode: int = 0o600) -> Credentials:
     return load(file)
 
 
-def faults(directory: Path, content: object) -> list[str]:
+def problems(directory: Path, content: object) -> list[str]:
     with pytest.raises(ConfigError) as raised:
         read(directory, content)
     return str(raised.value).splitlines()
@@ -45,9 +45,9 @@ def test_keys_are_found_by_their_id_with_name_and_rank(tmp_path: Path) -> None:
     assert ANONYMOUS.anonymous and not found.identity.anonymous
 
 
-def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
+def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
     keys = [entry(access_key_id="a/b"), entry(secret="short"), entry(root="yes"), entry(nmae="x"), {"secret": SECRET}]
-    lines = faults(tmp_path, {"keys": [*keys, entry(name="two words")], "kyes": []})
+    lines = problems(tmp_path, {"keys": [*keys, entry(name="two words")], "kyes": []})
     for place in ("keys[0].access_key_id", "keys[1].secret", "keys[2].root", "keys[2].access_key_id", "keys[3].nmae"):
         assert any(f" {place} is " in line for line in lines), place
     for place in ("keys[3].access_key_id", "keys[4].access_key_id", "keys[5].name", "kyes"):
@@ -57,14 +57,14 @@ def test_every_fault_is_named_at_once_one_a_line(tmp_path: Path) -> None:
 
 def test_no_name_is_anothers_access_key_id(tmp_path: Path) -> None:
     namesake = entry(access_key_id="backup", name="AKIAIOSFODNN7EXAMPLE")
-    (line,) = faults(tmp_path, {"keys": [namesake, entry(name="other")]})
+    (line,) = problems(tmp_path, {"keys": [namesake, entry(name="other")]})
     assert " keys[0].name is " in line and "keys[1]" in line
     assert len(read(tmp_path, {"keys": [entry(name="same"), entry(access_key_id="backup", name="same")]})) == 2
 
 
 @pytest.mark.parametrize("content", [{}, {"keys": []}, {"keys": None}, [], "", "keys: 3", "keys: [3]"])
 def test_a_file_without_keys_is_refused(tmp_path: Path, content: object) -> None:
-    assert faults(tmp_path, content)
+    assert problems(tmp_path, content)
 
 
 @pytest.mark.parametrize(
@@ -82,14 +82,14 @@ def test_a_file_without_keys_is_refused(tmp_path: Path, content: object) -> None
         f"keys:\n  - secret: *{SECRET}\n",
     ],
 )
-def test_no_fault_shows_a_value_wherever_the_secret_was_written(tmp_path: Path, content: str) -> None:
+def test_no_error_shows_a_value_wherever_the_secret_was_written(tmp_path: Path, content: str) -> None:
     with pytest.raises(ConfigError) as raised:
         read(tmp_path, content)
     assert SECRET not in str(raised.value) and raised.value.__cause__ is None
 
 
 def test_a_yaml_error_names_its_line(tmp_path: Path) -> None:
-    assert "not valid YAML in line 3" in faults(tmp_path, "keys:\n  - name: x\n    secret: *nowhere\n")[0]
+    assert "not valid YAML in line 3" in problems(tmp_path, "keys:\n  - name: x\n    secret: *nowhere\n")[0]
 
 
 def test_no_repr_shows_a_secret(tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_a_key_can_be_replaced_that_never_had_a_name(tmp_path: Path) -> None:
 def test_a_bearer_token_is_long_unique_and_never_shown(tmp_path: Path) -> None:
     token = "b7Yp0qX1vN8sT4uK2rWz"
     assert repr(read(tmp_path, {"keys": [entry(token=token)]}).find_token(token)).count(token) == 0
-    (short,) = faults(tmp_path, {"keys": [entry(token="short-token")]})
+    (short,) = problems(tmp_path, {"keys": [entry(token="short-token")]})
     assert " keys[0].token is (hidden)" in short
-    (twice,) = faults(tmp_path, {"keys": [entry(token=token), entry(access_key_id="other", token=token)]})
+    (twice,) = problems(tmp_path, {"keys": [entry(token=token), entry(access_key_id="other", token=token)]})
     assert " keys[1].token is (hidden): keys[0] has it" in twice and token not in twice

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from impl.access.keys_file import KeysFile
 
-LOOKS = 3
+PASSES = 3
 
 
 class Operator:
@@ -27,14 +27,14 @@ class Operator:
         """Make these edits while the node runs, with several looks after each; returns what it has reloaded."""
         self.reloaded = []
 
-        async def look() -> None:
+        async def run_pass() -> None:
             for edit in edits:
                 edit()
-                for _ in range(LOOKS):
+                for _ in range(PASSES):
                     with suppress(ZeroDivisionError):
-                        await keys.look(self.configured, self.reload)
+                        await keys.run_pass(self.configured, self.reload)
 
-        asyncio.run(look())
+        asyncio.run(run_pass())
         return self.reloaded
 
 
@@ -47,8 +47,8 @@ def test_the_configured_file_is_followed_whether_or_not_it_was_accepted(tmp_path
     assert operator.edit(keys, lambda: None) == []
     assert operator.edit(keys, lambda: old.write_text("keys: []")) == ["old.yaml"]
     assert operator.edit(keys, lambda: setattr(operator, "configured", new)) == ["new.yaml"], "once, as it is refused"
-    mended = "keys: [{access_key_id: AKIANEW, secret: a-secret-of-new}]"
-    assert operator.edit(keys, lambda: old.write_text(mended), lambda: new.write_text(mended)) == ["new.yaml"]
+    fixed = "keys: [{access_key_id: AKIANEW, secret: a-secret-of-new}]"
+    assert operator.edit(keys, lambda: old.write_text(fixed), lambda: new.write_text(fixed)) == ["new.yaml"]
     assert operator.edit(keys, lambda: new.chmod(0o600), new.unlink) == ["new.yaml"] * 2
 
 

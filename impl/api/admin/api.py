@@ -56,11 +56,11 @@ class IdentityAdmin:
         self._clock = clock
 
     @endpoint("GET", "/identity", "GetIdentity", needs=())
-    async def identity(self, asked: IdentityQuery, request: Request) -> Caller:
+    async def identity(self, params: IdentityQuery, request: Request) -> Caller:
         """Who signed this request, and which of some actions it is allowed."""
         identity, now_ms = request.identity, self._clock.now_ms()
         properties = request.properties(now_ms, self._region)
-        allowed = [each for each in asked.actions.split(",") if each and decide(identity, each, "*", properties)]
+        allowed = [each for each in params.actions.split(",") if each and decide(identity, each, "*", properties)]
         return Caller(identity.arn, identity.owner, allowed, self._node_id, now_ms)
 
 

@@ -62,25 +62,25 @@ class AuditAdmin:
         self._clock = clock
 
     @endpoint("GET", "/audit", "ListAuditEvents")
-    async def of_cluster(self, asked: AuditQuery) -> AuditPage:
+    async def of_cluster(self, params: AuditQuery) -> AuditPage:
         """A page of the audit events of all nodes."""
-        fields = msgspec.structs.asdict(asked)
+        fields = msgspec.structs.asdict(params)
         found, missing = await self._relay.call_all(self.of_node, lambda node: NodeAuditQuery(node=node, **fields))
-        events = newest([event for events in found.values() for event in events], asked.limit)
-        return AuditPage(events, events[-1].id if len(events) == asked.limit else None, missing)
+        events = newest([event for events in found.values() for event in events], params.limit)
+        return AuditPage(events, events[-1].id if len(events) == params.limit else None, missing)
 
     @endpoint("GET", "/nodes/{node}/audit", "ListNodeAuditEvents", needs=("admin:ListAuditEvents",))
-    async def of_node(self, asked: NodeAuditQuery) -> list[AuditEvent]:
+    async def of_node(self, params: NodeAuditQuery) -> list[AuditEvent]:
         """The newest audit events of one node."""
-        return await self._log.find(asked)
+        return await self._log.find(params)
 
-    async def record(self, kind: AuditKind, operation: str, request: Request, answer: Response) -> None:
+    async def record(self, kind: AuditKind, operation: str, request: Request, response: Response) -> None:
         """Record a request before it is answered, unless it certainly had no effect and was no denial."""
-        headers = dict(answer.headers)
+        headers = dict(response.headers)
         if kind == "denial":
             if operation.startswith("internal_") and PROOF not in request.headers:
                 return  # that is how a node asks for a challenge
-        elif answer.status >= 400 and not _may_have_happened(answer.status, headers.get("x-amberio-outcome")):
+        elif response.status >= 400 and not _may_have_happened(response.status, headers.get("x-amberio-outcome")):
             return
         identity = request.identity
         event = AuditEvent(
@@ -90,8 +90,8 @@ class AuditAdmin:
             request_id=request.request_id,
             operation=operation,
             resource=(request.resource or unquote(request.path))[:TEXT_CHARACTERS_MAX],
-            status=answer.status,
-            error=request.error_code or _code_in(answer),
+            status=response.status,
+            error=request.error_code or _code_in(response),
             principal="" if identity.anonymous else identity.arn,
             account=identity.owner,
             access_key_id=identity.access_key_id or _claimed_key(request),
@@ -109,10 +109,10 @@ def _may_have_happened(status: int, outcome: str | None) -> bool:
     return outcome == "unknown" or (outcome is None and status in (500, 503))
 
 
-def _code_in(answer: Response) -> str:
-    if answer.status >= 400 and isinstance(answer.body, bytes):
+def _code_in(response: Response) -> str:
+    if response.status >= 400 and isinstance(response.body, bytes):
         with suppress(msgspec.DecodeError):
-            return msgspec.json.decode(answer.body, type=ErrorBody).error.code
+            return msgspec.json.decode(response.body, type=ErrorBody).error.code
     return ""
 
 

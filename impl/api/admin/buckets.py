@@ -63,9 +63,9 @@ class BucketsAdmin:
         self._buckets = buckets
 
     @endpoint("GET", "/buckets", "ListBuckets")
-    async def page(self, asked: BucketsQuery) -> BucketsPage:
+    async def page(self, params: BucketsQuery) -> BucketsPage:
         """A page of the buckets of all accounts."""
-        listing = await self._buckets.node.list(START, PAGE, arguments.decode_cursor(asked.cursor), False)
+        listing = await self._buckets.node.list(START, PAGE, arguments.decode_cursor(params.cursor), False)
         items = []
         for path, _ in listing.items:
             if bucket := await self._buckets.find(path.removeprefix(START)):  # a list has no documents
@@ -73,20 +73,20 @@ class BucketsAdmin:
         return BucketsPage(items, listing.next_after and arguments.encode_cursor(listing.next_after))
 
     @endpoint("GET", "/buckets/{bucket}/usage", "GetBucketUsage", needs=("s3:ListBucket",))
-    async def usage(self, asked: UsageQuery) -> BucketUsage:
+    async def usage(self, params: UsageQuery) -> BucketUsage:
         """The objects and bytes in a bucket, found by listing it, and its quota."""
-        bucket = await self._buckets.get(asked.bucket)
-        return BucketUsage(await self._buckets.quotas.usage(bucket, asked.fresh), _of(bucket))
+        bucket = await self._buckets.get(params.bucket)
+        return BucketUsage(await self._buckets.quotas.usage(bucket, params.fresh), _of(bucket))
 
     @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
-    async def put_quota(self, asked: NewQuota) -> Quota:
+    async def put_quota(self, params: NewQuota) -> Quota:
         """Replace a bucket's quota; without any limit, remove it."""
-        quota = Quota(asked.bytes_max, asked.objects_max)
+        quota = Quota(params.bytes_max, params.objects_max)
 
         def edit(bucket: Bucket) -> Bucket:
             return bucket.with_documents(quota=None if quota == Quota() else quota)
 
-        await self._buckets.change(await self._buckets.get(asked.bucket), edit, self._buckets.random.token())
+        await self._buckets.change(await self._buckets.get(params.bucket), edit, self._buckets.random.token())
         return quota
 
 

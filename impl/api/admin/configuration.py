@@ -1,7 +1,7 @@
 """Backs up and restores what the cluster stores besides objects: buckets' settings, identities, policies and limits.
 
 Each register is read and written on its own, so a backup is no snapshot of all, and a restore can be repeated. It is
-for root keys only: whoever may restore identities may become any of them.
+for root keys only: anyone who may restore identities may become any of them.
 
 A restore fails closed. All settings of a bucket are one register, so its grants never apply without its restrictions.
 Identities have restrictions, too, so a bucket of imported objects is opened only after all of them are restored.
@@ -88,32 +88,32 @@ class ConfigurationAdmin:
         return Backup(1, registers, await self._left_out(), taken_ms)
 
     @endpoint("POST", "/configuration/import", "ImportConfiguration")
-    async def restore(self, asked: Import, request: Request) -> dict[str, RestoreResult]:
+    async def restore(self, params: Import, request: Request) -> dict[str, RestoreResult]:
         """Create the registers of a backup that the cluster lacks. For root keys only."""
         _require_root(request)
-        self._check(asked.backup)
-        registers = asked.backup.registers
-        results = {path: await self._restore(path, asked) for path in registers if not path.startswith(BUCKETS_START)}
+        self._check(params.backup)
+        registers = params.backup.registers
+        results = {path: await self._restore(path, params) for path in registers if not path.startswith(BUCKETS_START)}
         may_open = all(result != "different" for path, result in results.items() if path.startswith(accounts.START))
         for path in sorted(registers.keys() - results.keys()):
             is_closed = await self._is_closed(path)
             if is_closed and not may_open:
                 results[path] = "withheld"
-            elif is_closed and not await self._may_hand_over(_bucket_in(path, registers[path]), asked, request):
+            elif is_closed and not await self._may_hand_over(_bucket_in(path, registers[path]), params, request):
                 results[path] = "unconfirmed"
             else:
-                results[path] = await self._restore(path, asked)
+                results[path] = await self._restore(path, params)
         return results
 
-    async def _may_hand_over(self, saved: buckets.Bucket, asked: Import, request: Request) -> bool:
+    async def _may_hand_over(self, saved: buckets.Bucket, params: Import, request: Request) -> bool:
         """May the owner in the backup get the imported objects? The archive does not record whose they are.
 
         Only an empty bucket can be deleted. So an object from before the backup shows that the name was not reused.
         """
-        if saved.name in asked.same_owner or saved.owner in ("", request.identity.owner):
+        if saved.name in params.same_owner or saved.owner in ("", request.identity.owner):
             return True
         async for _, head in walk(self._node, f"{saved.name}/"):
-            if head.updated_at_ms < asked.backup.taken_ms:
+            if head.updated_at_ms < params.backup.taken_ms:
                 return True
         return False
 
@@ -136,18 +136,18 @@ class ConfigurationAdmin:
         head = await live_head(self._node, path)
         return is_expected if head is None else buckets.of_head(name, head).is_placeholder
 
-    async def _restore(self, path: str, asked: Import) -> RestoreResult:
+    async def _restore(self, path: str, params: Import) -> RestoreResult:
         """Restore a register, and read it back. An import may create it meanwhile, so a refused write is retried."""
         result: RestoreResult = "same"
         for _ in range(TRIES_MAX):
             head = await live_head(self._node, path)
             if path.startswith(BUCKETS_START):
-                step = await self._restore_bucket(_bucket_in(path, asked.backup.registers[path]), head, asked)
+                step = await self._restore_bucket(_bucket_in(path, params.backup.registers[path]), head, params)
             else:
-                step = await self._restore_register(path, head, asked)
+                step = await self._restore_register(path, head, params)
             if step == "same":
                 return result
-            if step == "different" or asked.dry_run:
+            if step == "different" or params.dry_run:
                 return step
             result = step
         return "different"
@@ -165,7 +165,7 @@ class ConfigurationAdmin:
                     "auth.cluster_secret, to encryption.keys"
                 )
 
-    async def _restore_bucket(self, wanted: buckets.Bucket, head: Head | None, asked: Import) -> RestoreResult:
+    async def _restore_bucket(self, wanted: buckets.Bucket, head: Head | None, params: Import) -> RestoreResult:
         token = self._random.token()
         if head is None:
             wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
@@ -177,19 +177,19 @@ class ConfigurationAdmin:
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=created_ms)
             if wanted == found:
                 return "same"
-            if not (asked.replace or found.is_placeholder) or _loses_protection(found, wanted):
+            if not (params.replace or found.is_placeholder) or _loses_protection(found, wanted):
                 return "different"
-        if not asked.dry_run:
+        if not params.dry_run:
             await write_bucket(self._node, wanted, token)
         return _result(head)
 
-    async def _restore_register(self, path: str, head: Head | None, asked: Import) -> RestoreResult:
-        saved = asked.backup.registers[path]
+    async def _restore_register(self, path: str, head: Head | None, params: Import) -> RestoreResult:
+        saved = params.backup.registers[path]
         if head is not None and self._opened(await self._saved(path, head)) == self._opened(saved):
             return "same"
-        if head is not None and not asked.replace:
+        if head is not None and not params.replace:
             return "different"
-        if asked.dry_run:
+        if params.dry_run:
             return _result(head)
         resealed = {name: await self._keys.resealed(text) for name, text in saved.attributes if key_ids_in(name, text)}
         await self._node.write(

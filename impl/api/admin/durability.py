@@ -62,19 +62,19 @@ class DurabilityAdmin:
         self._encryption = encryption
 
     @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
-    async def count(self, asked: Count) -> Durability:
+    async def count(self, params: Count) -> Durability:
         """Have a node begin to verify all copies of every kind of stored data, unless it is doing so."""
-        return self._moves.count_copies(mends=asked.mends, checks=(self._check_logs, self._check_keys))
+        return self._moves.count_copies(mends=params.mends, checks=(self._check_logs, self._check_keys))
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
-    async def counted(self, asked: OfNode) -> Durability:
+    async def counted(self, params: OfNode) -> Durability:
         """A node's last count of verified copies, as far as it has come."""
         return self._moves.ledger.latest
 
     @endpoint("GET", "/durability/object", "GetObjectDurability")
-    async def of_object(self, asked: OfPath) -> ObjectDurability:
+    async def of_object(self, params: OfPath) -> ObjectDurability:
         """Verify all copies of one object, with all its versions, and its keys. Of a logged one, the whole log."""
-        path, ledger = asked.path, self._moves.ledger
+        path, ledger = params.path, self._moves.ledger
         kinds: Tallies = {"keys": Tally()}
         entry = None
         if self._node.is_logged(path):

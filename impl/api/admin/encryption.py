@@ -73,9 +73,9 @@ class EncryptionAdmin:
         return await self.keys()
 
     @endpoint("DELETE", "/encryption/keys/{key_id}", "AbandonMasterKey")
-    async def abandon(self, asked: LostKey) -> MasterKeyList:
+    async def abandon(self, params: LostKey) -> MasterKeyList:
         """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
-        await self._rotation.abandon(asked.key_id)
+        await self._rotation.abandon(params.key_id)
         return await self.keys()
 
     def _state(self, use: KeyUse) -> ShownState:

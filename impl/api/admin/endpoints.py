@@ -2,10 +2,10 @@
 
     class BucketsAdmin:
         @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
-        async def put_quota(self, asked: NewQuota) -> Quota: ...
+        async def put_quota(self, params: NewQuota) -> Quota: ...
 
-`asked` is one struct, filled from the URL's path, its query and the JSON body; leave it out if there is no input. A
-parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Response`. An operation with
+`params` is one struct, filled from the URL's path, its query and the JSON body; leave it out if there is no input. A
+parameter `request` receives the HTTP request. The result is sent as JSON, unless it is a `Response`. An operation with
 `{node}` in its path runs on that node (`relay.py`).
 """
 
@@ -58,7 +58,7 @@ class Endpoint:
 
     @cached_property
     def types(self) -> Mapping[str, Any]:
-        """The types of `asked`, `request` and `return`, as far as the function has them."""
+        """The types of `params`, `request` and `return`, as far as the function has them."""
         return inspect.get_annotations(self.function, eval_str=True)
 
     def right(self, request: Request) -> Right:
@@ -69,13 +69,13 @@ class Endpoint:
     async def handle(self, run: Callable[..., Awaitable[object]], request: Request) -> Response:
         """Answer with `run`, which stands for the bound function. Raises InvalidArgument if the input does not fit."""
         given: dict[str, object] = {"request": request} if "request" in self.types else {}
-        if "asked" in self.types:
-            given["asked"] = await self._asked(request)
-            request.details = _without_texts(given["asked"])
+        if "params" in self.types:
+            given["params"] = await self._params(request)
+            request.details = _without_texts(given["params"])
         result = await run(**given)
         return result if isinstance(result, Response) else json_response(200, result, (NO_STORE,))
 
-    async def _asked(self, request: Request) -> object:
+    async def _params(self, request: Request) -> object:
         body = await read_body(request, BODY_BYTES_MAX if request.identity.root else BODY_BYTES_MAX // 32)
         if not request.identity.root:
             await reserve_decoded(body)
@@ -86,7 +86,7 @@ class Endpoint:
         try:
             in_body = msgspec.json.decode(body or b"{}", type=dict[str, Any])
             fields = in_query | in_body | self._in_path(request)  # the path last: the permission was checked for it
-            return msgspec.convert(fields, self.types["asked"], strict=False)
+            return msgspec.convert(fields, self.types["params"], strict=False)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise InvalidArgument(f"{self.name}: {str(error)[:200]}; see {PREFIX}/openapi.json") from None
 
@@ -111,7 +111,7 @@ def endpoints_of(section: type) -> Iterator[Endpoint]:
     return (member.endpoint for member in vars(section).values() if hasattr(member, "endpoint"))
 
 
-def _without_texts(asked: Any) -> str:
+def _without_texts(params: Any) -> str:
     """The numbers and flags of an input, for the audit log. A text might be a secret."""
-    fields = msgspec.structs.asdict(asked).items()
+    fields = msgspec.structs.asdict(params).items()
     return " ".join(f"{name}={value}".lower() for name, value in fields if isinstance(value, int | float))

@@ -1,4 +1,4 @@
-"""Explains what a bucket's lifecycle rules would do, with the worker's own judgement, and changes nothing."""
+"""Explains what a bucket's lifecycle rules would do, with the worker's own logic, and changes nothing."""
 
 from typing import Annotated, Final
 
@@ -9,7 +9,7 @@ from impl.api.admin.endpoints import endpoint
 from impl.s3_errors import NoSuchLifecycleConfiguration
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.lifecycle import Lifecycle
-from impl.services.objects.versions import spelled
+from impl.services.objects.versions import version_text
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.lifecycle import Action, LifecycleConfiguration
 
@@ -53,23 +53,23 @@ class LifecycleAdmin:
         self._lifecycle = lifecycle
 
     @endpoint("GET", "/buckets/{bucket}/lifecycle", "GetLifecycleSteps", needs=_NEEDS)
-    async def explain(self, asked: LifecycleQuestion) -> LifecycleSteps:
+    async def explain(self, params: LifecycleQuestion) -> LifecycleSteps:
         """What the lifecycle rules would do to the bucket as it is now, and why."""
-        bucket, lifecycle = await self._bucket(asked), self._lifecycle
-        at_ms = lifecycle.now_ms + asked.in_days * lifecycle.schedule(bucket).day_ms
-        steps = await self._of_uploads(bucket, at_ms) if asked.after is None else []
-        page = await lifecycle.page(bucket, asked.after)
+        bucket, lifecycle = await self._bucket(params), self._lifecycle
+        at_ms = lifecycle.now_ms + params.in_days * lifecycle.schedule(bucket).day_ms
+        steps = await self._of_uploads(bucket, at_ms) if params.after is None else []
+        page = await lifecycle.page(bucket, params.after)
         for path, head in page.items:
             async for step, held_by in lifecycle.due(bucket, path, head, at_ms):
-                key, version = path.partition("/")[2], spelled(step.version)
+                key, version = path.partition("/")[2], version_text(step.version)
                 steps.append(LifecycleStep(key, version, step.action, step.due_ms, step.rule, step.why, held_by))
         return LifecycleSteps(steps, page.next_after)
 
-    async def _bucket(self, asked: LifecycleQuestion) -> Bucket:
-        bucket = await self._buckets.require(asked.bucket)
+    async def _bucket(self, params: LifecycleQuestion) -> Bucket:
+        bucket = await self._buckets.require(params.bucket)
         if (configured := bucket.documents.lifecycle) is None:
             raise NoSuchLifecycleConfiguration()
-        if asked.disabled:
+        if params.disabled:
             configured = LifecycleConfiguration(tuple(replace(rule, status="Enabled") for rule in configured.rule))
         return bucket.with_documents(lifecycle=configured)
 

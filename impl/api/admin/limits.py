@@ -76,17 +76,17 @@ class LimitsAdmin(Job):
             return limits
 
     @endpoint("PUT", "/limits/{subject}", "PutRateLimit")
-    async def put(self, asked: NewRateLimit) -> dict[str, RateLimit]:
+    async def put(self, params: NewRateLimit) -> dict[str, RateLimit]:
         """Replace the rate limit of a key or an account; without any rate, remove it."""
-        limit = RateLimit(requests_per_s=asked.requests_per_s, bytes_per_s=asked.bytes_per_s)
+        limit = RateLimit(requests_per_s=params.requests_per_s, bytes_per_s=params.bytes_per_s)
         if limit != RateLimit():
-            await self._require(asked.subject)
+            await self._require(params.subject)
         for _ in range(TRIES_MAX):
             head = await self._node.head(REGISTER)
-            changed = _limits_in(head) | {asked.subject: limit}
+            changed = _limits_in(head) | {params.subject: limit}
             limits = {subject: each for subject, each in changed.items() if each != RateLimit()}
             if len(body := msgspec.json.encode(limits)) > INLINE_BODY_BYTES_MAX:
-                raise TooLarge(f"there is no room for {len(limits)} rate limits; limit accounts instead of keys")
+                raise TooLarge(f"{len(limits)} rate limits do not fit; limit accounts instead of keys")
             unchanged = Condition("absent") if head is None else Condition("generation_is", generation=head.generation)
             written = await self._node.put(REGISTER, body, condition=unchanged, write_id=None, content_type="")
             if written.outcome != "refused":
@@ -95,7 +95,7 @@ class LimitsAdmin(Job):
         raise Conflict(f"the rate limits were changed {TRIES_MAX} times meanwhile; try again")
 
     @endpoint("GET", "/nodes/{node}/limits", "ListNodeRateLimits", needs=("admin:ListRateLimits",))
-    async def of_node(self, asked: OfNode) -> dict[str, RateLimit]:
+    async def of_node(self, params: OfNode) -> dict[str, RateLimit]:
         """All rate limits, as read by this node, which applies them from then on."""
         return await self.read()
 
@@ -118,11 +118,11 @@ class LimitsAdmin(Job):
             raise NeverWritten(f"{subject} is neither an account nor an active key; for a user, name its key") from None
 
     async def _refresh(self) -> None:
-        rest_s = RETRY_S
+        interval_s = RETRY_S
         with suppress(AmberioError):  # the limits known so far stay in force
             await self.read()
-            rest_s = REFRESH_S
-        self._due_s = self._clock.monotonic_s() + rest_s
+            interval_s = REFRESH_S
+        self._due_s = self._clock.monotonic_s() + interval_s
 
 
 def subjects_of(identity: Identity) -> tuple[str, ...]:

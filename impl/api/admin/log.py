@@ -1,4 +1,4 @@
-"""The log-authoritative tier: its marks, its restore drill, and restores of a bucket to a sequence number."""
+"""The log-authoritative tier: its watermarks, its restore drill, and restores of a bucket to a sequence number."""
 
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated
@@ -60,13 +60,13 @@ class LogAdmin:
 
     @endpoint("GET", "/log", "GetLogStatus")
     async def status(self) -> LogStatus:
-        """The marks of the log and its archive, and how far this node has come."""
+        """The watermarks of the log and its archive, and how far this node has come."""
         return await self._log().status()
 
     @endpoint("POST", "/log/release", "ReleaseLog")
-    async def release(self, asked: Release) -> LogStatus:
+    async def release(self, params: Release) -> LogStatus:
         """Raise the log's low-water mark, where `log.low_water_mark` is `manual`."""
-        await self._log().tier.around.log.release(asked.seq)
+        await self._log().tier.around.log.release(params.seq)
         return await self.status()
 
     @endpoint("POST", "/log/drill", "RunRestoreDrill")
@@ -75,26 +75,28 @@ class LogAdmin:
         return await self._log().drill.run(is_full=True)
 
     @endpoint("POST", "/log/forget", "ForgetLog")
-    async def forget(self, asked: FormerLog) -> FormerLog:
+    async def forget(self, params: FormerLog) -> FormerLog:
         """Give up a log that is no longer configured: keys, tenants and tables that only it needs may then go."""
-        if asked.name == self._node.log_name:
-            raise InvalidArgument(f"the log {asked.name} is in use; remove it from the configuration first")
-        written = await self._node.delete(LOGS_START + asked.name, condition=NO_CONDITION, write_id=None)
+        if params.name == self._node.log_name:
+            raise InvalidArgument(f"the log {params.name} is in use; remove it from the configuration first")
+        written = await self._node.delete(LOGS_START + params.name, condition=NO_CONDITION, write_id=None)
         if written.outcome == "unchanged":
-            raise NeverWritten(f"the cluster knows of no log {asked.name}; give its log.name")
-        return asked
+            raise NeverWritten(f"the cluster knows of no log {params.name}; give its log.name")
+        return params
 
     @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
-    async def restore(self, asked: Restore) -> Restored:
+    async def restore(self, params: Restore) -> Restored:
         """Restore a page of keys to a sequence number, by new writes. Go on from `next_after` until that is null."""
-        prefix = await self._prefix(asked)
-        await self._check_owner(asked.bucket, asked.at)
-        return await self._log().objects.restore(prefix, asked.at, asked.after, asked.dry_run, self._rotation.renewed)
+        prefix = await self._prefix(params)
+        await self._check_owner(params.bucket, params.at)
+        return await self._log().objects.restore(
+            prefix, params.at, params.after, params.dry_run, self._rotation.renewed
+        )
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
-    async def rehydrate(self, asked: KeyRange) -> Rehydrated:
+    async def rehydrate(self, params: KeyRange) -> Rehydrated:
         """Take a page of objects back into this node's hot tier. Go on from `next_after` until that is null."""
-        return await self._log().objects.rehydrate(await self._prefix(asked), asked.after)
+        return await self._log().objects.rehydrate(await self._prefix(params), params.after)
 
     def _log(self) -> "LogService":
         if self._service is None:
@@ -127,8 +129,8 @@ class LogAdmin:
                         "give it to an account of root keys first"
                     )
 
-    async def _prefix(self, asked: KeyRange) -> str:
-        await self._buckets.require(asked.bucket)
-        if not self._log().tier.settings.decides(f"{asked.bucket}/"):
-            raise InvalidArgument(f"the bucket {asked.bucket} is not among log.buckets, so it has no log")
-        return f"{asked.bucket}/{asked.prefix}"
+    async def _prefix(self, params: KeyRange) -> str:
+        await self._buckets.require(params.bucket)
+        if not self._log().tier.settings.decides(f"{params.bucket}/"):
+            raise InvalidArgument(f"the bucket {params.bucket} is not among log.buckets, so it has no log")
+        return f"{params.bucket}/{params.prefix}"

@@ -74,11 +74,11 @@ class MembershipAdmin:
         )
 
     @endpoint("POST", "/membership", "ChangeMembership")
-    async def change(self, asked: MembershipChange) -> Plan:
+    async def change(self, params: MembershipChange) -> Plan:
         """Add, remove or replace nodes, declare them dead, or change weights, racks or replication."""
-        return await self._moves.changes.change(asked)
+        return await self._moves.changes.change(params)
 
     @endpoint("PUT", "/membership/pace", "PutMovePace")
-    async def set_pace(self, asked: PaceChange) -> Pace:
+    async def set_pace(self, params: PaceChange) -> Pace:
         """Limit, pause or resume moves, or have nodes declared dead that are down for long."""
-        return (await self._moves.changes.set_pace(asked)).pace
+        return (await self._moves.changes.set_pace(params)).pace

@@ -26,7 +26,7 @@ class Reloaded(msgspec.Struct, frozen=True):
 
 
 class Diagnostics(msgspec.Struct, frozen=True):
-    """What helps to find a fault. It has no secrets, but the log may name buckets and objects."""
+    """What helps to diagnose a problem. It has no secrets, but the log may name buckets and objects."""
 
     versions: dict[str, str]
     configuration: Any
@@ -74,7 +74,7 @@ class NodesAdmin(Job):
         self._task: asyncio.Task[None] | None = None
 
     @endpoint("GET", "/nodes/{node}", "GetNode")
-    async def report(self, asked: OfNode) -> NodeReport:
+    async def report(self, params: OfNode) -> NodeReport:
         """A node's report: its disks, traffic, archive lag and problems."""
         figures = self._process.figures()
         disks = self._disks(figures)
@@ -95,13 +95,13 @@ class NodesAdmin(Job):
         )
 
     @endpoint("PUT", "/nodes/{node}/drain", "DrainNode")
-    async def drain(self, asked: Drain) -> NodeReport:
+    async def drain(self, params: Drain) -> NodeReport:
         """Send new work away from a node, or return it to service. No data is moved."""
-        self._drainable.draining = asked.draining
-        return await self.report(asked)
+        self._drainable.draining = params.draining
+        return await self.report(params)
 
     @endpoint("POST", "/nodes/{node}/heal", "HealNode")
-    async def heal(self, asked: OfNode) -> Healing:
+    async def heal(self, params: OfNode) -> Healing:
         """Have a node adopt now what other replicas have and it lacks. Its report shows the progress."""
         if not self._healing.is_running:
             self._healing = Healing(is_running=True)
@@ -109,21 +109,21 @@ class NodesAdmin(Job):
         return self._healing
 
     @endpoint("POST", "/nodes/{node}/reload", "ReloadNode")
-    async def reload(self, asked: OfNode) -> Reloaded:
+    async def reload(self, params: OfNode) -> Reloaded:
         """Have a node read its configuration, keys and certificate again, as SIGHUP does."""
         return await self._process.reload()
 
     @endpoint("POST", "/nodes/{node}/restart", "RestartNode")
-    async def restart(self, asked: Restart) -> NodeReport:
-        """Have a node stop as after SIGTERM, and start again. Refused if its configuration has a fault."""
-        if asked.incarnation == self._node.incarnation:
+    async def restart(self, params: Restart) -> NodeReport:
+        """Have a node stop as after SIGTERM, and start again. Refused if its configuration is invalid."""
+        if params.incarnation == self._node.incarnation:
             if refused := (await self._process.reload()).refused:
-                raise InvalidArgument(f"{asked.node} would not start again: {'; '.join(refused)}")
+                raise InvalidArgument(f"{params.node} would not start again: {'; '.join(refused)}")
             self._process.restart()
-        return await self.report(asked)
+        return await self.report(params)
 
     @endpoint("GET", "/nodes/{node}/diagnostics", "ReadDiagnostics")
-    async def diagnostics(self, asked: OfNode) -> Diagnostics:
+    async def diagnostics(self, params: OfNode) -> Diagnostics:
         """A node's versions, metrics, last log lines, and configuration without secrets."""
         return self._process.diagnostics()
 

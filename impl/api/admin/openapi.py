@@ -24,15 +24,15 @@ _SECURITY: Final = {
 
 def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
     """The document, as values that JSON can hold."""
-    named = (each.types.get(name, Response) for each in endpoints for name in ("asked", "return"))
+    named = (each.types.get(name, Response) for each in endpoints for name in ("params", "return"))
     types = [kind for kind in dict.fromkeys((ErrorBody, *named)) if kind is not Response]
     references, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     schemas = dict(zip(types, references, strict=True))
     paths: dict[str, dict[str, Schema]] = {}
     for each in endpoints:
         operation = _operation(each, schemas)
-        if "asked" in each.types:
-            operation |= _inputs(each, components[schemas[each.types["asked"]]["$ref"].rpartition("/")[2]])
+        if "params" in each.types:
+            operation |= _inputs(each, components[schemas[each.types["params"]]["$ref"].rpartition("/")[2]])
         paths.setdefault(PREFIX + each.path, {})[each.method.lower()] = operation
     return {
         "openapi": "3.1.0",
@@ -62,10 +62,10 @@ def _operation(each: Endpoint, schemas: Mapping[object, Schema]) -> Schema:
     }
 
 
-def _inputs(each: Endpoint, asked: Schema) -> Schema:
-    """The fields of `asked` as parameters of the path, and the others as those of the query, or as the body."""
-    others = dict(asked["properties"])
-    required = [name for name in asked["required"] if name not in each.parameters]
+def _inputs(each: Endpoint, params: Schema) -> Schema:
+    """The fields of `params` as parameters of the path, and the others as those of the query, or as the body."""
+    others = dict(params["properties"])
+    required = [name for name in params["required"] if name not in each.parameters]
     in_path = [{"name": name, "in": "path", "required": True, "schema": others.pop(name)} for name in each.parameters]
     if each.method in ("PUT", "POST"):
         body = {"type": "object", "properties": others, "required": required}

@@ -67,6 +67,6 @@ class Oversight:
             self._limits.admit(identity)
 
 
-def _body_bytes(request: Request, answer: Response) -> int:
+def _body_bytes(request: Request, response: Response) -> int:
     received = len(request.body) if isinstance(request.body, bytes) else request.body.received_bytes
-    return received + (0 if request.method == "HEAD" else answer.length)
+    return received + (0 if request.method == "HEAD" else response.length)

@@ -18,7 +18,7 @@ from impl.node.interface import Node
 
 RELAY: Final = PREFIX + "/admin"
 Send = Callable[[str, bytes], Awaitable[bytes]]
-"""Posts a body to RELAY at a node, and returns that of the answer. Raises AmberioError."""
+"""Posts a body to RELAY at a node, and returns that of the response. Raises AmberioError."""
 
 
 class NamesNode(Protocol):
@@ -34,13 +34,13 @@ class OfNode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     node: str
 
 
-Asked = TypeVar("Asked", bound=NamesNode)
+Params = TypeVar("Params", bound=NamesNode)
 Result = TypeVar("Result")
 
 
 class _Call(msgspec.Struct, frozen=True):
     name: str
-    asked: Any
+    params: Any
 
 
 class _Reply(msgspec.Struct, frozen=True):
@@ -61,27 +61,27 @@ class Relay:
         """Let other nodes call an operation of this one."""
         self._offered[operation.endpoint.name] = operation
 
-    async def call(self, operation: Callable[[Asked], Awaitable[Result]], asked: Asked) -> Result:
-        """Run an operation on `asked.node`. Raises AmberioError; after PeerError, it may have run."""
-        if asked.node == self._node.node_id:
-            return await operation(asked)
+    async def call(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
+        """Run an operation on `params.node`. Raises AmberioError; after PeerError, it may have run."""
+        if params.node == self._node.node_id:
+            return await operation(params)
         statuses = {member.node_id: member.status for member in self._node.members()}
-        if asked.node not in statuses:
-            raise NeverWritten(f"there is no node {asked.node[:40]!r}; use one of: {', '.join(statuses)}")
-        if statuses[asked.node] == "down":
-            raise PeerError(f"{asked.node} is down, or cut off from {self._node.node_id}")
+        if params.node not in statuses:
+            raise NeverWritten(f"there is no node {params.node[:40]!r}; use one of: {', '.join(statuses)}")
+        if statuses[params.node] == "down":
+            raise PeerError(f"{params.node} is down, or cut off from {self._node.node_id}")
         declared = cast(Any, operation).endpoint
-        content = await self._send(asked.node, msgspec.json.encode(_Call(declared.name, asked)))
+        content = await self._send(params.node, msgspec.json.encode(_Call(declared.name, params)))
         try:
             reply = msgspec.json.decode(content, type=_Reply)
             if reply.status != 200:
                 raise (PeerError if reply.status >= 500 else InvalidArgument)(reply.message)
             return cast(Result, msgspec.convert(reply.result, declared.types["return"], str_keys=True))
         except msgspec.DecodeError as error:
-            raise PeerError(f"the answer of {asked.node} cannot be read: {error}; check its version") from None
+            raise PeerError(f"the answer of {params.node} cannot be read: {error}; check its version") from None
 
     async def call_all(
-        self, operation: Callable[[Asked], Awaitable[Result]], asked_of: Callable[[str], Asked]
+        self, operation: Callable[[Params], Awaitable[Result]], params_of: Callable[[str], Params]
     ) -> tuple[dict[str, Result], dict[str, str]]:
         """Run an operation on all nodes at once. Returns the results, and why the others have none, by node."""
         results: dict[str, Result] = {}
@@ -89,32 +89,32 @@ class Relay:
 
         async def call_one(node: str) -> None:
             try:
-                results[node] = await self.call(operation, asked_of(node))
+                results[node] = await self.call(operation, params_of(node))
             except AmberioError as error:
                 failures[node] = str(error)
 
         await asyncio.gather(*(call_one(member.node_id) for member in self._node.members()))
         return results, failures
 
-    def routes(self, door: NodesOnly) -> Sequence[Route]:
+    def routes(self, nodes_only: NodesOnly) -> Sequence[Route]:
         """The route at which other nodes call."""
 
         async def handle(request: Request) -> Response:
             assert isinstance(request.body, bytes)
-            return door.proved(request, json_response(200, await self._reply(request.body)))
+            return nodes_only.proved(request, json_response(200, await self._reply(request.body)))
 
-        return (Route(RELAY, {"POST": Operation("internal_admin", door.guarded(handle))}),)
+        return (Route(RELAY, {"POST": Operation("internal_admin", nodes_only.guarded(handle))}),)
 
     async def _reply(self, body: bytes) -> _Reply:
         try:
             call = msgspec.json.decode(body, type=_Call)
             operation = self._offered[call.name]
-            asked = msgspec.convert(call.asked, operation.endpoint.types["asked"])
+            params = msgspec.convert(call.params, operation.endpoint.types["params"])
         except (msgspec.DecodeError, KeyError) as error:
             return _Reply(None, 400, f"{self._node.node_id} does not know this call ({error}); check its version")
-        if asked.node != self._node.node_id:
-            return _Reply(None, 400, f"the address of {asked.node} leads to {self._node.node_id}; check it")
+        if params.node != self._node.node_id:
+            return _Reply(None, 400, f"the address of {params.node} leads to {self._node.node_id}; check it")
         try:
-            return _Reply(await operation(asked))
+            return _Reply(await operation(params))
         except AmberioError as error:
             return _Reply(None, error.status, str(error))

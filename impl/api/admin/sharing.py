@@ -114,40 +114,40 @@ class SharingAdmin:
         return [_share(each) for each in await self._registry.shares.all()]
 
     @endpoint("POST", SHARES, "CreateShare")
-    async def create_share(self, asked: SharingName, request: Request) -> ShareShown:
+    async def create_share(self, params: SharingName, request: Request) -> ShareShown:
         """Create an empty share."""
-        request.details = asked.name
-        await self._registry.shares.create(new := Share(asked.name.lower(), self._catalog.random.token()))
+        request.details = params.name
+        await self._registry.shares.create(new := Share(params.name.lower(), self._catalog.random.token()))
         return _share(new)
 
     @endpoint("DELETE", SHARES + "/{name}", "DeleteShare")
-    async def delete_share(self, asked: SharingName) -> ShareShown:
+    async def delete_share(self, params: SharingName) -> ShareShown:
         """Delete a share. Its recipients do not get a later one of the same name."""
-        return _share(await self._registry.shares.edit(asked.name, lambda _: None))
+        return _share(await self._registry.shares.edit(params.name, lambda _: None))
 
     @endpoint("POST", SHARES + "/{share}/tables", "AddSharedTable")
-    async def add_table(self, asked: TableToShare, request: Request) -> ShareShown:
+    async def add_table(self, params: TableToShare, request: Request) -> ShareShown:
         """Share a table, for as long as the key that signs this request may read it."""
-        table = await self._table(asked, request)
-        request.details += f" {asked.key}={table.location}"
+        table = await self._table(params, request)
+        request.details += f" {params.key}={table.location}"
 
         def added(share: Share) -> Share:
-            if asked.key in share.tables:
-                raise AlreadyExists(f"{share.name} has a table {asked.key} already")
-            return replace(share, tables=share.tables | {asked.key: table})
+            if params.key in share.tables:
+                raise AlreadyExists(f"{share.name} has a table {params.key} already")
+            return replace(share, tables=share.tables | {params.key: table})
 
-        return _share(await self._registry.shares.edit(asked.share, added))
+        return _share(await self._registry.shares.edit(params.share, added))
 
     @endpoint("DELETE", SHARES + "/{share}/schemas/{schema}/tables/{name}", "RemoveSharedTable")
-    async def remove_table(self, asked: TableInShare) -> ShareShown:
+    async def remove_table(self, params: TableInShare) -> ShareShown:
         """Stop sharing a table. The URLs of its files stop working, too."""
 
         def removed(share: Share) -> Share:
-            if asked.key not in share.tables:
-                raise NeverWritten(f"{share.name} has no table {asked.key}")
-            return replace(share, tables={key: each for key, each in share.tables.items() if key != asked.key})
+            if params.key not in share.tables:
+                raise NeverWritten(f"{share.name} has no table {params.key}")
+            return replace(share, tables={key: each for key, each in share.tables.items() if key != params.key})
 
-        return _share(await self._registry.shares.edit(asked.share, removed))
+        return _share(await self._registry.shares.edit(params.share, removed))
 
     @endpoint("GET", RECIPIENTS, "ListRecipients")
     async def list_recipients(self) -> list[RecipientShown]:
@@ -155,39 +155,39 @@ class SharingAdmin:
         return [_recipient(each) for each in await self._registry.recipients.all()]
 
     @endpoint("POST", RECIPIENTS, "CreateRecipient")
-    async def create_recipient(self, asked: NewRecipient, request: Request) -> Profile:
+    async def create_recipient(self, params: NewRecipient, request: Request) -> Profile:
         """Create a recipient, and return its profile."""
-        token, profile = self._token(asked.name, asked.lifetime_s, request)
-        new = Recipient(asked.name.lower(), self._catalog.random.token(), tokens=(token,))
-        await self._registry.recipients.create(replace(new, **await self._rights(asked, request)))
+        token, profile = self._token(params.name, params.lifetime_s, request)
+        new = Recipient(params.name.lower(), self._catalog.random.token(), tokens=(token,))
+        await self._registry.recipients.create(replace(new, **await self._rights(params, request)))
         return profile
 
     @endpoint("PUT", RECIPIENTS + "/{name}", "UpdateRecipient")
-    async def update_recipient(self, asked: RecipientRights, request: Request) -> RecipientShown:
+    async def update_recipient(self, params: RecipientRights, request: Request) -> RecipientShown:
         """Replace a recipient's shares or networks."""
-        rights = await self._rights(asked, request)
-        return _recipient(await self._registry.recipients.edit(asked.name, lambda old: replace(old, **rights)))
+        rights = await self._rights(params, request)
+        return _recipient(await self._registry.recipients.edit(params.name, lambda old: replace(old, **rights)))
 
     @endpoint("POST", RECIPIENTS + "/{name}/rotate", "RotateRecipientToken")
-    async def rotate(self, asked: TokenRotation, request: Request) -> Profile:
+    async def rotate(self, params: TokenRotation, request: Request) -> Profile:
         """Give a recipient a new token, and return its profile."""
-        token, profile = self._token(asked.name, asked.lifetime_s, request)
-        end_ms = self._catalog.clock.now_ms() + asked.grace_s * 1000
+        token, profile = self._token(params.name, params.lifetime_s, request)
+        end_ms = self._catalog.clock.now_ms() + params.grace_s * 1000
 
         def rotated(old: Recipient) -> Recipient:
             last = replace(old.tokens[-1], expires_ms=min(old.tokens[-1].expires_ms, end_ms))
-            return replace(old, tokens=(last, token) if asked.grace_s else (token,))
+            return replace(old, tokens=(last, token) if params.grace_s else (token,))
 
-        await self._registry.recipients.edit(asked.name, rotated)
+        await self._registry.recipients.edit(params.name, rotated)
         return profile
 
     @endpoint("DELETE", RECIPIENTS + "/{name}", "DeleteRecipient")
-    async def delete_recipient(self, asked: SharingName) -> RecipientShown:
+    async def delete_recipient(self, params: SharingName) -> RecipientShown:
         """Delete a recipient. Its tokens and URLs stop working."""
-        return _recipient(await self._registry.recipients.edit(asked.name, lambda _: None))
+        return _recipient(await self._registry.recipients.edit(params.name, lambda _: None))
 
-    async def _table(self, asked: TableToShare, request: Request) -> SharedTable:
-        given, key = asked.source, await self._catalog.reference_to(request.identity)
+    async def _table(self, params: TableToShare, request: Request) -> SharedTable:
+        given, key = params.source, await self._catalog.reference_to(request.identity)
         location = given.rstrip("/") if isinstance(given, str) and given.startswith(SCHEME) else ""
         levels = location.split("/")[2:3] if location else given.split(".") if isinstance(given, str) else given
         if len(levels) < (1 if location else 3):
@@ -199,17 +199,17 @@ class SharingAdmin:
         files, _, creation_id = await source(warehouse, iceberg, location)
         if await anext((files if iceberg else files.at(f"{location}/_delta_log")).listed(), None) is None:
             raise NeverWritten(f"there is no table at {files.directory}")
-        names = asked.schema.lower(), asked.name.lower()
-        return SharedTable(*names, levels[0], creation_id, files.directory, iceberg, asked.history, key)
+        names = params.schema.lower(), params.name.lower()
+        return SharedTable(*names, levels[0], creation_id, files.directory, iceberg, params.history, key)
 
-    async def _rights(self, asked: RecipientRights, request: Request) -> dict[str, object]:
-        request.details = f"{asked.name} shares={asked.shares} networks={asked.networks}"
+    async def _rights(self, params: RecipientRights, request: Request) -> dict[str, object]:
+        request.details = f"{params.name} shares={params.shares} networks={params.networks}"
         rights: dict[str, object] = {}
-        if asked.shares is not None:
-            rights["shares"] = {name.lower(): (await self._registry.shares.get(name)).id for name in asked.shares}
-        if asked.networks is not None:
+        if params.shares is not None:
+            rights["shares"] = {name.lower(): (await self._registry.shares.get(name)).id for name in params.shares}
+        if params.networks is not None:
             try:
-                rights["networks"] = tuple(str(ipaddress.ip_network(each)) for each in asked.networks)
+                rights["networks"] = tuple(str(ipaddress.ip_network(each)) for each in params.networks)
             except ValueError as error:
                 raise InvalidArgument(f"{str(error)[:200]}; give networks such as 192.0.2.0/24") from None
         return rights

@@ -29,7 +29,7 @@ class OfTrace(OfNode, frozen=True):
 
 
 class NewVerification(OfNode, frozen=True):
-    """Judge the paths that were used in the last `minutes`."""
+    """Check the paths that were used in the last `minutes`."""
 
     minutes: Annotated[float, msgspec.Meta(gt=0, le=1e7)] = 10.0
 
@@ -62,38 +62,38 @@ class TracesAdmin(Job):
         return {name: size_bytes for sizes in found.values() for name, size_bytes in sizes.items()}
 
     @endpoint("GET", "/nodes/{node}/traces", "ListNodeTraces", needs=("admin:ListTraces",))
-    async def of_node(self, asked: OfNode) -> Sizes:
+    async def of_node(self, params: OfNode) -> Sizes:
         """The trace files of one node, with their sizes in bytes."""
         self._flush()
         # not in a thread: the event loop writes the trace, so here a file never ends within a line
-        sizes = {file.name: file.stat().st_size for file in self._directory(asked).glob(f"{asked.node}.*.ndjson")}
+        sizes = {file.name: file.stat().st_size for file in self._directory(params).glob(f"{params.node}.*.ndjson")}
         if not sizes:
-            raise NeverWritten(f"the trace files of {asked.node} were deleted")
+            raise NeverWritten(f"the trace files of {params.node} were deleted")
         return sizes
 
     @endpoint("GET", "/nodes/{node}/traces/{name}", "ReadTrace")
-    async def piece(self, asked: OfTrace) -> bytes:
+    async def piece(self, params: OfTrace) -> bytes:
         """Up to 2 MiB of a trace file, in base64. Traces name objects, but never have their contents."""
-        return await asyncio.to_thread(read_piece, self._directory(asked) / asked.name, asked.offset)
+        return await asyncio.to_thread(read_piece, self._directory(params) / params.name, params.offset)
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
-    async def start_verification(self, asked: NewVerification) -> Verification:
+    async def start_verification(self, params: NewVerification) -> Verification:
         """Have a node replay the cluster's recent traces against the specification, unless it is doing so."""
         if self._verification.stage is None:
             self._verification, self._report = Verification("starting"), ""
-            self._task = asyncio.create_task(self._verify(self._clock.now_ms() - int(asked.minutes * 60_000)))
+            self._task = asyncio.create_task(self._verify(self._clock.now_ms() - int(params.minutes * 60_000)))
         return self._verification
 
     @endpoint("GET", "/nodes/{node}/verification", "GetVerification")
-    async def verification(self, asked: OfNode) -> Verification:
+    async def verification(self, params: OfNode) -> Verification:
         """The progress or the verdict of a node's last verification."""
         return self._verification
 
     @endpoint("GET", "/nodes/{node}/verification/report", "GetVerificationReport", needs=("admin:GetVerification",))
-    async def report(self, asked: OfNode) -> str:
+    async def report(self, params: OfNode) -> str:
         """The checker's HTML report of that verification, as a JSON string."""
         if not self._report:
-            raise NeverWritten(f"{asked.node} has no report; start a verification there")
+            raise NeverWritten(f"{params.node} has no report; start a verification there")
         return self._report
 
     async def read(self, name: str, offset: int) -> bytes:
@@ -105,9 +105,9 @@ class TracesAdmin(Job):
         if self._task is not None:
             self._task.cancel()
 
-    def _directory(self, asked: OfNode) -> Path:
+    def _directory(self, params: OfNode) -> Path:
         if not self._settings.enabled or self._settings.directory is None:
-            raise InvalidArgument(f"{asked.node} writes no trace; set trace.enabled before a cluster's first start")
+            raise InvalidArgument(f"{params.node} writes no trace; set trace.enabled before a cluster's first start")
         return self._settings.directory
 
     async def _verify(self, since_ms: int) -> None:

@@ -137,71 +137,71 @@ class VolumesAdmin:
         return await each(self._view, [volumes[name] for name in sorted(volumes)])
 
     @endpoint("GET", "/volumes/{volume}", "GetVolume")
-    async def get(self, asked: OfVolume) -> VolumeView:
+    async def get(self, params: OfVolume) -> VolumeView:
         """One volume."""
-        return await self._view(await self._volume(asked))
+        return await self._view(await self._volume(params))
 
     @endpoint("PUT", "/volumes/{volume}", "CreateVolume")
-    async def create(self, asked: NewVolume) -> VolumeView:
+    async def create(self, params: NewVolume) -> VolumeView:
         """Create a volume of zeros."""
-        return await self._view(await self._operations.create(asked.volume, asked.size_bytes))
+        return await self._view(await self._operations.create(params.volume, params.size_bytes))
 
     @endpoint("POST", "/volumes/{volume}", "UpdateVolume")
-    async def update(self, asked: VolumeChange) -> VolumeView:
+    async def update(self, params: VolumeChange) -> VolumeView:
         """Grow a volume, or change its limits, hosts or options, also while it is in use."""
-        fields = {name: value for name, value in msgspec.structs.asdict(asked).items() if value is not None}
+        fields = {name: value for name, value in msgspec.structs.asdict(params).items() if value is not None}
         return await self._view(await self._operations.configure(fields.pop("volume"), **fields))
 
     @endpoint("DELETE", "/volumes/{volume}", "DeleteVolume")
-    async def delete(self, asked: OfVolume) -> OfVolume:
+    async def delete(self, params: OfVolume) -> OfVolume:
         """Delete a volume that is not in use, and has no snapshots."""
-        await self._operations.delete(asked.volume)
-        return asked
+        await self._operations.delete(params.volume)
+        return params
 
     @endpoint("POST", "/nodes/{node}/volumes/{volume}/attach", "AttachVolume")
-    async def attach(self, asked: VolumeAtNode) -> VolumeView:
+    async def attach(self, params: VolumeAtNode) -> VolumeView:
         """Move a volume to a node, by force."""
-        await self._gateway.attach(asked.volume)
-        return await self.get(asked)
+        await self._gateway.attach(params.volume)
+        return await self.get(params)
 
     @endpoint("POST", "/volumes/{volume}/detach", "DetachVolume")
-    async def detach(self, asked: OfVolume) -> VolumeView:
+    async def detach(self, params: OfVolume) -> VolumeView:
         """Take a volume away from its node, by force."""
-        await self._gateway.detach(asked.volume)
-        return await self.get(asked)
+        await self._gateway.detach(params.volume)
+        return await self.get(params)
 
     @endpoint("POST", "/volumes/{volume}/flatten", "FlattenVolume")
-    async def flatten(self, asked: OfVolume) -> Moved:
+    async def flatten(self, params: OfVolume) -> Moved:
         """Copy some of what a clone shares with its origin; repeat until nothing is moved."""
-        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
+        async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
             moved_bytes = await cleaning.flatten(disk.writer)
         if not moved_bytes:
-            await self._operations.configure(asked.volume, origin="")
+            await self._operations.configure(params.volume, origin="")
         return Moved(moved_bytes)
 
     @endpoint("POST", "/volumes/{volume}/compact", "CompactVolume")
-    async def compact(self, asked: OfVolume) -> Moved:
+    async def compact(self, params: OfVolume) -> Moved:
         """Empty the extents that are mostly overwritten or discarded."""
-        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
+        async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
             return Moved(await self._gateway.compact(disk.volume, disk.writer))
 
     @endpoint("POST", "/volumes/{volume}/delta", "WriteVolume")
-    async def write(self, asked: NewPieces) -> OfVolume:
+    async def write(self, params: NewPieces) -> OfVolume:
         """Write to a volume, durably."""
-        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
-            await apply_delta(disk, asked.pieces)
-        return OfVolume(asked.volume)
+        async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
+            await apply_delta(disk, params.pieces)
+        return OfVolume(params.volume)
 
     @endpoint("GET", "/volumes/{volume}/statistics", "GetVolumeStatistics")
-    async def statistics(self, asked: OfVolume) -> dict[str, VolumeStatistics]:
+    async def statistics(self, params: OfVolume) -> dict[str, VolumeStatistics]:
         """The requests to a volume, by each node that answers."""
-        await self._volume(asked)
-        return (await self._relay.call_all(self.statistics_at, lambda node: VolumeAtNode(asked.volume, node)))[0]
+        await self._volume(params)
+        return (await self._relay.call_all(self.statistics_at, lambda node: VolumeAtNode(params.volume, node)))[0]
 
     @endpoint("GET", "/nodes/{node}/volumes/{volume}/statistics", "GetNodeVolumeStatistics")
-    async def statistics_at(self, asked: VolumeAtNode) -> VolumeStatistics:
+    async def statistics_at(self, params: VolumeAtNode) -> VolumeStatistics:
         """The requests to a volume at one node."""
-        if (meter := self._gateway.meters.get(asked.volume)) is None:
+        if (meter := self._gateway.meters.get(params.volume)) is None:
             return VolumeStatistics({}, 0.0)
         times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
         operations = {
@@ -216,48 +216,48 @@ class VolumesAdmin:
         return await self._collector.collect()
 
     @endpoint("GET", "/volumes/{volume}/snapshots", "ListSnapshots")
-    async def list_snapshots(self, asked: OfVolume) -> list[SnapshotView]:
+    async def list_snapshots(self, params: OfVolume) -> list[SnapshotView]:
         """The snapshots of a volume, oldest first."""
-        return list(map(_shown, (await self._catalog.snapshots(await self._volume(asked))).values()))
+        return list(map(_shown, (await self._catalog.snapshots(await self._volume(params))).values()))
 
     @endpoint("GET", _SNAPSHOT, "GetSnapshot")
-    async def get_snapshot(self, asked: OfSnapshot) -> SnapshotView:
+    async def get_snapshot(self, params: OfSnapshot) -> SnapshotView:
         """One snapshot."""
-        return _shown(await self._catalog.snapshot(await self._volume(asked), asked.snapshot))
+        return _shown(await self._catalog.snapshot(await self._volume(params), params.snapshot))
 
     @endpoint("PUT", _SNAPSHOT, "CreateSnapshot")
-    async def create_snapshot(self, asked: OfSnapshot) -> SnapshotView:
+    async def create_snapshot(self, params: OfSnapshot) -> SnapshotView:
         """Keep a volume as it is at one instant."""
-        return _shown(await self._operations.snapshot(asked.volume, asked.snapshot))
+        return _shown(await self._operations.snapshot(params.volume, params.snapshot))
 
     @endpoint("DELETE", _SNAPSHOT, "DeleteSnapshot")
-    async def delete_snapshot(self, asked: OfSnapshot) -> OfSnapshot:
+    async def delete_snapshot(self, params: OfSnapshot) -> OfSnapshot:
         """Delete a snapshot; its clones stay."""
-        await self._operations.delete_snapshot(asked.volume, asked.snapshot)
-        return asked
+        await self._operations.delete_snapshot(params.volume, params.snapshot)
+        return params
 
     @endpoint("POST", _SNAPSHOT + "/clone", "CloneSnapshot")
-    async def clone(self, asked: NewClone) -> VolumeView:
+    async def clone(self, params: NewClone) -> VolumeView:
         """Create a volume that starts as a snapshot."""
-        return await self._view(await self._operations.clone(asked.volume, asked.snapshot, asked.name))
+        return await self._view(await self._operations.clone(params.volume, params.snapshot, params.name))
 
     @endpoint("POST", _SNAPSHOT + "/rollback", "RollBackVolume")
-    async def roll_back(self, asked: OfSnapshot) -> VolumeView:
+    async def roll_back(self, params: OfSnapshot) -> VolumeView:
         """Give a volume that is not in use the content of a snapshot."""
-        return await self._view(await self._operations.roll_back(asked.volume, asked.snapshot))
+        return await self._view(await self._operations.roll_back(params.volume, params.snapshot))
 
     @endpoint("GET", _SNAPSHOT + "/delta", "ReadSnapshot")  # not Get…, which read-only administrators may all call
-    async def read(self, asked: WantedDelta) -> Delta:
+    async def read(self, params: WantedDelta) -> Delta:
         """A snapshot's content, or its difference from another one, a page at a time."""
-        volume = await self._volume(asked)
-        snapshot = await self._catalog.snapshot(volume, asked.snapshot)
-        since = EMPTY if asked.since is None else (await self._catalog.snapshot(volume, asked.since)).root
+        volume = await self._volume(params)
+        snapshot = await self._catalog.snapshot(volume, params.snapshot)
+        since = EMPTY if params.since is None else (await self._catalog.snapshot(volume, params.since)).root
         return await delta_of(
-            ExtentMap(VolumeObjects(self._catalog.backing, volume.home)), since, snapshot, asked.start
+            ExtentMap(VolumeObjects(self._catalog.backing, volume.home)), since, snapshot, params.start
         )
 
-    async def _volume(self, asked: OfVolume) -> Volume:
-        return (await self._catalog.read())[asked.volume]
+    async def _volume(self, params: OfVolume) -> Volume:
+        return (await self._catalog.read())[params.volume]
 
     async def _view(self, volume: Volume) -> VolumeView:
         return VolumeView(

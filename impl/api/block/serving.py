@@ -232,7 +232,7 @@ def _report(error: BaseException) -> None:
     if isinstance(error, ProtocolViolation | AmberioError | OSError | struct.error):
         log.warning("a block client was disconnected", reason=str(error) or type(error).__name__)
     else:
-        log.error("a block connection went wrong", exc_info=error)
+        log.error("unexpected error on a block connection", exc_info=error)
 
 
 class Misnumbered(Exception):

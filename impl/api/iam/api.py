@@ -1,4 +1,4 @@
-"""Serves IAM and STS: authenticates a request, runs its action as a transaction, and formats the answer.
+"""Serves IAM and STS: authenticates a request, runs its action as a transaction, and formats the response.
 
 A call is authorised against the very state of the account that it then replaces. So a right that is revoked meanwhile
 cannot be used one last time, for example to grant it again. Spec: Authorize and Commit in Access.tla.
@@ -58,7 +58,7 @@ class IamApi:
         self._changes = PathQueues()
 
     async def handle(self, request: Request) -> Response:
-        """The answer to a request of the query protocol."""
+        """The response to a request of the query protocol."""
         name = ""
         try:
             body = await read_body(request, BODY_BYTES_MAX)
@@ -70,11 +70,11 @@ class IamApi:
             return _refusal(request, name, error)
         whole = {f"{name}Result": result, "ResponseMetadata": {"RequestId": request.request_id}}
         if _wants_json(request):
-            return _answer(request, 200, as_json(result or {}))
-        return _answer(request, 200, as_xml(_endpoint(name), f"{name}Response", whole))
+            return _response(request, 200, as_json(result or {}))
+        return _response(request, 200, as_xml(_endpoint(name), f"{name}Response", whole))
 
     async def run(self, call: IamCall) -> IamResult | None:
-        """Carry out an authenticated call, on the current state of its account."""
+        """Execute an authenticated call, on the current state of its account."""
         if call.identity.anonymous:
             return await self._perform(call)
         session = await self._directory.session_of(call.identity)
@@ -152,7 +152,7 @@ def _wants_json(request: Request) -> bool:
     return request.header(b"accept") == "application/json"
 
 
-def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = ()) -> Response:
+def _response(request: Request, status: int, body: bytes, headers: HeaderPairs = ()) -> Response:
     content_type = JSON_TYPE if _wants_json(request) else ("Content-Type", "text/xml")
     return Response(status, (content_type, ("x-amzn-RequestId", request.request_id), *headers), body, len(body))
 
@@ -162,7 +162,7 @@ def _refusal(request: Request, name: str, error: AmberioError) -> Response:
         error = InvalidClientTokenId("The security token included in the request is invalid.")
     reply = error_responses.describe(error)
     request.error_code = reply.code
-    fault = {"Type": "Sender" if reply.status < 500 else "Receiver", "Code": reply.code, "Message": reply.message}
-    whole = {"Error": fault, "RequestId": request.request_id}
+    described = {"Type": "Sender" if reply.status < 500 else "Receiver", "Code": reply.code, "Message": reply.message}
+    whole = {"Error": described, "RequestId": request.request_id}
     body = as_json(whole) if _wants_json(request) else as_xml(_endpoint(name), "ErrorResponse", whole)
-    return _answer(request, reply.status, body, reply.headers)
+    return _response(request, reply.status, body, reply.headers)

@@ -26,7 +26,7 @@ from impl.s3_errors import AccessDenied
 
 
 class IamAction(NamedTuple):
-    """One action. The handler returns None if AWS's answer has no result."""
+    """One action. The handler returns None if AWS's response has no result."""
 
     right: RightCheck
     handle: Callable[[IamCall], IamResult | None]

@@ -129,7 +129,7 @@ def date(at_s: int) -> str:
 
 
 def as_xml(service: str, root: str, result: IamResult) -> bytes:
-    """A whole answer."""
+    """A whole response."""
     return xml.document_of(root, _content(root, result), _NAMESPACES[service])
 
 

@@ -52,13 +52,13 @@ class IcebergApi:
     async def handle(self, request: Request) -> Response:
         """Answer a request for a URL with /v1/ in it. Errors have the specification's format."""
         try:
-            return await self._answer(request, request.path.partition("/v1/")[2].split("/"))
+            return await self._respond(request, request.path.partition("/v1/")[2].split("/"))
         except AmberioError as error:
             self._verifier.add_reference(error, request.request_id)
             request.error_code = error.code
             return error_response(error)
 
-    async def _answer(self, request: Request, path: list[str]) -> Response:
+    async def _respond(self, request: Request, path: list[str]) -> Response:
         if (request.method, path) == ("POST", ["oauth", "tokens"]):
             request.operation = "iceberg_get_token"
             return await self._authentication.issue_token(request, await read_body(request, SMALL_BODY_BYTES_MAX))

@@ -15,7 +15,7 @@ class _Error(msgspec.Struct, frozen=True):
 
 
 def error_response(error: AmberioError) -> Response:
-    """The answer for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
+    """The response for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
     if isinstance(error, OutcomeUnknown):
         return json_response(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
     by_status = {400: CatalogError.type, 403: Forbidden.type, 503: "ServiceUnavailableException"}

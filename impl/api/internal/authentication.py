@@ -1,6 +1,6 @@
 """Guards the internal HTTP API: every request must prove knowledge of the cluster secret.
 
-A 403 answer carries a challenge. The client repeats its request with a proof over the method, target, challenge and
+A 403 response carries a challenge. The client repeats its request with a proof over the method, target, challenge and
 body digest (impl/cluster/secret.py). A challenge is valid only in the process that issued it, for one request and for
 one minute. So a recorded request cannot be replayed, here or on another node, and clocks need not be synchronised.
 """
@@ -59,12 +59,12 @@ class NodesOnly:
 
         return checked
 
-    def proved(self, request: Request, answer: Response) -> Response:
-        """The answer with a proof that the intended node sent it, unaltered, in reply to this request."""
-        assert isinstance(answer.body, bytes)
+    def proved(self, request: Request, response: Response) -> Response:
+        """The response with a proof that the intended node sent it, unaltered, in reply to this request."""
+        assert isinstance(response.body, bytes)
         received = (request.headers[name].decode("latin-1") for name in (CHALLENGE, PROOF))
-        proof = self._secret.proof("200", *received, hashlib.sha256(answer.body).hexdigest())
-        return msgspec.structs.replace(answer, headers=(*answer.headers, (PROOF.decode(), proof)))
+        proof = self._secret.proof("200", *received, hashlib.sha256(response.body).hexdigest())
+        return msgspec.structs.replace(response, headers=(*response.headers, (PROOF.decode(), proof)))
 
     def _challenge(self) -> str:
         """A new challenge. Nothing is stored until it is used, so anyone can request any number of them."""

@@ -1,7 +1,7 @@
 """Cluster membership, under /internal/v1: the configuration for joining nodes, and draining (A6, R2, O3).
 
-For callers that know the cluster secret. The node proves that it knows the secret too: each answer carries a proof over
-its body.
+For callers that know the cluster secret. The node proves that it knows the secret too: each response carries a proof
+over its body.
 """
 
 from collections.abc import Callable
@@ -56,18 +56,18 @@ class MembershipApi:
         shared: Callable[[Membership], msgspec.Struct],
         drainable: Drainable,
         in_flight: Callable[[], int],
-        door: NodesOnly,
+        nodes_only: NodesOnly,
     ) -> None:
         self._node_id = node_id
         self._membership = membership
         self._shared = shared
         self._drainable = drainable
         self._in_flight = in_flight
-        self._door = door
+        self._nodes_only = nodes_only
 
     def routes(self) -> tuple[Route, ...]:
         """The routes of these operations."""
-        drain = {"GET": self._operation("drain_look", self.look), "POST": self._operation("drain", self.drain)}
+        drain = {"GET": self._operation("drain_status", self.status), "POST": self._operation("drain", self.drain)}
         return (*self.routes_of_joining(), Route(DRAIN, drain))
 
     def routes_of_joining(self) -> tuple[Route, ...]:
@@ -75,7 +75,7 @@ class MembershipApi:
         return (Route(CLUSTER, {"GET": self._operation("cluster", self.cluster)}),)
 
     def _operation(self, name: str, handle: Handler) -> Operation:
-        return Operation(f"internal_{name}", self._door.guarded(handle))
+        return Operation(f"internal_{name}", self._nodes_only.guarded(handle))
 
     async def cluster(self, request: Request) -> Response:
         """The cluster's record and configuration, for one of its nodes."""
@@ -86,12 +86,12 @@ class MembershipApi:
                 f"there is no node {node_id[:40]!r} in this cluster; its nodes are {', '.join(membership.present)}; "
                 "add it with `amberio members add`"
             )
-        return self._door.proved(request, json_response(200, self._shared(membership)))
+        return self._nodes_only.proved(request, json_response(200, self._shared(membership)))
 
-    async def look(self, request: Request) -> Response:
+    async def status(self, request: Request) -> Response:
         """Whether this node is draining, and how many requests are still in progress."""
         status = DrainResponse(self._node_id, self._drainable.draining, max(0, self._in_flight() - 1))
-        return self._door.proved(request, json_response(200, status))
+        return self._nodes_only.proved(request, json_response(200, status))
 
     async def drain(self, request: Request) -> Response:
         """Start or stop draining this node. A restart also ends it.
@@ -105,4 +105,4 @@ class MembershipApi:
         if message.draining != self._drainable.draining:
             log.info("drain" if message.draining else "undrain")
         self._drainable.draining = message.draining
-        return await self.look(request)
+        return await self.status(request)

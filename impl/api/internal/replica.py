@@ -90,10 +90,10 @@ class RepairResponse(msgspec.Struct, frozen=True):
 class InternalApi:
     """The internal API, on this node's own store."""
 
-    def __init__(self, replica: Replica, healer: Healer, door: NodesOnly, total_slots: int) -> None:
+    def __init__(self, replica: Replica, healer: Healer, nodes_only: NodesOnly, total_slots: int) -> None:
         self._replica = replica
         self._healer = healer
-        self._door = door
+        self._nodes_only = nodes_only
         self._total_slots = total_slots
 
     def routes(self) -> tuple[Route, ...]:
@@ -101,7 +101,7 @@ class InternalApi:
         slot = PREFIX + r"/slots/[^/]+"
 
         def route(name: str, method: str, handle: Handler) -> dict[str, Operation]:
-            return {method: Operation(f"internal_{name}", self._door.guarded(handle))}
+            return {method: Operation(f"internal_{name}", self._nodes_only.guarded(handle))}
 
         parts = route("part_put", "PUT", self.put_part) | route("part_get", "GET", self.get_part)
         return (

@@ -78,11 +78,11 @@ class HealthApi(Collector):
         return json_response(503 if report.status == "unhealthy" else 200, report)
 
     def _check(self, name: str) -> Checked:
-        find_fault, status = self._checks[name]
+        find_problem, status = self._checks[name]
         began_s = self._clock.monotonic_s()
-        fault = find_fault()
+        problem = find_problem()
         duration_ms = round((self._clock.monotonic_s() - began_s) * 1000, 3)
-        return Checked(name, status if fault else "healthy", fault or "", duration_ms)
+        return Checked(name, status if problem else "healthy", problem or "", duration_ms)
 
 
 def checks_of(node: Node) -> Checks:

@@ -67,7 +67,7 @@ class Spans:
 
 
 class _RequestSpan:
-    """See `exchange.Span`. It ends once the whole answer is sent."""
+    """See `exchange.Span`. It ends once the whole response is sent."""
 
     def __init__(self, span: Span) -> None:
         context = span.get_span_context()

@@ -32,7 +32,7 @@ from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import default_of
-from impl.services.objects.versions import add_delete_marker, blob_id, delete_current, no_room, spelled
+from impl.services.objects.versions import add_delete_marker, blob_id, delete_current, version_text, why_full
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1"
@@ -167,7 +167,7 @@ class NativeApi:
             written.size_bytes,
             written.committed_replicas,
             replayed,
-            spelled(written.version) if is_versioned else None,
+            version_text(written.version) if is_versioned else None,
             None if made is None else blob_id(path, made),
         )
         return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
@@ -187,7 +187,7 @@ class NativeApi:
         source = WholeBody(body) if isinstance(body, bytes) else body
         inline_bytes_max = 0 if is_versioned else INLINE_BODY_BYTES_MAX
         stored, sealed = await self._buckets.encryption.store_in(request.bucket, path, source, inline_bytes_max)
-        if is_versioned and (reason := no_room(await self._node.head(path), len(stored.parts), write_id)):
+        if is_versioned and (reason := why_full(await self._node.head(path), len(stored.parts), write_id)):
             raise InvalidArgument(reason)
         return await writer.write(
             path,
@@ -234,7 +234,7 @@ class NativeApi:
             written.generation,
             written.committed_replicas,
             written.outcome == "replayed",
-            spelled(written.version) if has_version else None,
+            version_text(written.version) if has_version else None,
             has_version and written.marker,
         )
         return json_response(200, response, _version_headers(None, written.generation))
@@ -259,12 +259,12 @@ class NativeApi:
         if head is not None and named is not None:
             head = head.at(named)
             if head is None:
-                raise NeverWritten(f"{path!r} has no version {spelled(named)}; it may be deleted")
+                raise NeverWritten(f"{path!r} has no version {version_text(named)}; it may be deleted")
         if head is None:
             raise NeverWritten(f"{path!r} was never written")
         version = _version_headers(_quoted(head.etag), head.generation)
         if query and head.current is not None:
-            version += (("x-amberio-version", spelled(head.version)), ("x-amberio-blob-id", blob_id(path, head)))
+            version += (("x-amberio-version", version_text(head.version)), ("x-amberio-blob-id", blob_id(path, head)))
         if head.deleted:
             return error_response(Deleted(f"{path!r} is deleted"), request.request_id, version)
         version += (("Last-Modified", formatdate(head.updated_at_ms // 1000, usegmt=True)),)

@@ -159,7 +159,7 @@ class AccessGuard:
         if written is not None and (request.method == "PUT" or (written.marker and written.outcome != "unchanged")):
             # an object or a delete marker keeps the bucket from being deleted
             path = arguments.object_path(request.path.removeprefix(BLOBS))
-            await self._buckets.guard.settle(bucket, path, written, request.request_id)
+            await self._buckets.guard.revalidate(bucket, path, written, request.request_id)
         return response
 
     async def _check_again(self, request: Request, bucket: Bucket) -> None:

@@ -204,7 +204,7 @@ def masked(call: S3Call, error: S3Error) -> S3Error:
 
 
 def charged(call: S3Call) -> HeaderPairs:
-    """The answer's headers if the requester pays. Nobody is billed, but other accounts must agree to be, as in S3.
+    """The response's headers if the requester pays. Nobody is billed, but other accounts must agree to be, as in S3.
 
     Raises AccessDenied.
     """

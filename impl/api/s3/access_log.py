@@ -29,10 +29,10 @@ _OPERATIONS: Final = {
 
 
 class ServedRequest(NamedTuple):
-    """A request, its answer, and the time until that began."""
+    """A request, its response, and the time until that began."""
 
     request: Request
-    answer: Response
+    response: Response
     took_ms: int
 
 
@@ -73,11 +73,11 @@ def _operation(request: Request) -> str:
     return "REST." + _OPERATIONS.get(request.operation or "", f"{request.method}.UNKNOWN").replace("-", "_")
 
 
-def _object_bytes(request: Request, answer: Response) -> str | None:
+def _object_bytes(request: Request, response: Response) -> str | None:
     if request.operation in ("s3_put_object", "s3_upload_part"):
         return request.header(b"x-amz-decoded-content-length") or request.header(b"content-length")
-    if request.operation in ("s3_get_object", "s3_head_object") and answer.status < 300:
-        return dict(answer.headers).get("Content-Range", str(answer.length)).rpartition("/")[2]
+    if request.operation in ("s3_get_object", "s3_head_object") and response.status < 300:
+        return dict(response.headers).get("Content-Range", str(response.length)).rpartition("/")[2]
     return None
 
 

@@ -71,7 +71,7 @@ class S3Api:
         self._verifier = verifier
         self._iam = iam
         self._logs = logs
-        self._websites = Websites(self._buckets, settings.website_domains, self._answer)
+        self._websites = Websites(self._buckets, settings.website_domains, self._respond)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self.upload_meter = UploadMeter()
         self._backend = S3Backend(buckets, workers, settings, self.upload_meter)
@@ -97,12 +97,12 @@ class S3Api:
         return target(host, request.path, self._settings.domains)
 
     async def handle(self, request: Request) -> Response:
-        """The answer to any request; never raises."""
+        """The response to any request; never raises."""
         began_s = self._clock.monotonic_s()
         seq: HeaderPairs = ()
         try:
             with sequences.viewing(request) as view:
-                response = await self._answer(request)
+                response = await self._respond(request)
             seq = sequences.headers_of(view)
         except Exception as error:
             if not isinstance(error, AmberioError):
@@ -118,14 +118,14 @@ class S3Api:
         return Response(response.status, headers, response.body, response.length)
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
-        """The answer to a request that the connection layer refused, in the error format of the API it was sent to."""
+        """The response to a request that the connection layer refused, in the error format of its API."""
         is_of_others = not request.path.startswith("/") or request.path.startswith(OTHERS)
         if is_of_others and not self._is_bucket(request.header(b"host") or ""):
             return error_response(error, request.request_id)
         return self.refusal(request, error)
 
     def refusal(self, request: Request, error: Exception) -> Response:
-        """An error answer in S3's format."""
+        """An error response in S3's format."""
         self._verifier.add_reference(error, request.request_id)
         reply = describe(error)
         request.error_code = reply.code
@@ -138,13 +138,13 @@ class S3Api:
             document = control.error_response(document)
         return xml_response(document, headers, reply.status)
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in request.headers.items()}
         if request.method == "OPTIONS":
             request.operation = "s3_preflight"
             return await self._cross_origin.preflight(request)
         if self._settings.website_domains and (site := self._websites.bucket_of(headers.get("host", ""))):
-            return await self._websites.answer(request, site)
+            return await self._websites.respond(request, site)
         about = self._target_of(request)
         arguments = query_arguments(request.query)
         if about.bucket is None and (request.method == "POST" or "Action" in arguments):
@@ -242,10 +242,10 @@ def _as_path(about: S3Resource) -> str:
 
 
 def _responds_instead_of_continue(request: Request) -> bool:
-    """Does the client wait for `100 Continue` without having a body, so that it gets the final answer instead?
+    """Does the client wait for `100 Continue` without having a body, so that it gets the final response instead?
 
-    If the connection is kept alive, botocore then takes the status of this answer for that of the next one too, and
-    waits for the next answer until it times out.
+    If the connection is kept alive, botocore then takes the status of this response for that of the next one too, and
+    waits for the next response until it times out.
     """
     headers = request.headers
     return headers.get(b"expect", b"").lower() == b"100-continue" and headers.get(b"content-length", b"0") == b"0"

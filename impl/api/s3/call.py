@@ -172,7 +172,7 @@ class S3Call(msgspec.Struct, frozen=True):
     def write_id(self, *wanted: object) -> str | None:
         """The register's write id for this call, or None if the client sent no invocation id.
 
-        SDKs send the same `amz-sdk-invocation-id` with every attempt of a call, so a retry after a lost answer finds
+        SDKs send the same `amz-sdk-invocation-id` with every attempt of a call, so a retry after a lost response finds
         the outcome of the first attempt. But clients may reuse an invocation id. So the write id also covers the
         account, the bucket, the operation and `wanted`, the intended result: if any of these differs, it is another
         write.
@@ -269,7 +269,7 @@ def number_argument(call: S3Call, name: str, low: int, high: int) -> int:
 
 
 def xml_response(document: msgspec.Struct | bytes, headers: HeaderPairs = (), status: int = 200) -> Response:
-    """An answer whose body is an XML document."""
+    """A response whose body is an XML document."""
     body = document if isinstance(document, bytes) else xml.write(document)
     return Response(status, (XML_TYPE, *headers), body, len(body))
 

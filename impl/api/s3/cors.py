@@ -53,17 +53,17 @@ def check_rules(rules: Sequence[CorsRule]) -> None:
 
 
 def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> HeaderPairs:
-    """The headers to add to an answer. None without an Origin or rules; only Vary if no rule matches."""
+    """The headers to add to a response. None without an Origin or rules; only Vary if no rule matches."""
     if not origin or not rules:
         return ()
     for rule in rules:
         if (allowed := _matching_origin(rule, origin)) and method in rule.allowed_methods:
-            return _answer(rule, allowed, origin)
+            return _granted(rule, allowed, origin)
     return (_VARY,)
 
 
 def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None, headers: str | None) -> HeaderPairs:
-    """The answer headers for OPTIONS. `method` and `headers` describe the request to come (Access-Control-Request-*).
+    """The response headers for OPTIONS. `method` and `headers` describe the request to come (Access-Control-Request-*).
 
     Raises BadRequest for an invalid preflight, CorsForbidden if no rule allows it.
     """
@@ -82,7 +82,7 @@ def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None,
         allowed = _matching_origin(rule, origin)
         if allowed and method in rule.allowed_methods and all(_allows_header(rule, name) for name in names):
             allowed_names = (("access-control-allow-headers", ", ".join(names)),) if names else ()
-            return _answer(rule, allowed, origin) + allowed_names
+            return _granted(rule, allowed, origin) + allowed_names
     raise CorsForbidden(
         "CORSResponse: This CORS request is not allowed. This is usually because the evaluation of Origin, request "
         "method / Access-Control-Request-Method or Access-Control-Request-Headers are not allowed by the resource's "
@@ -91,7 +91,7 @@ def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None,
     )
 
 
-def _answer(rule: CorsRule, allowed: str, origin: str) -> HeaderPairs:
+def _granted(rule: CorsRule, allowed: str, origin: str) -> HeaderPairs:
     is_any = allowed == "*"
     headers = [
         ("access-control-allow-origin", "*" if is_any else origin),
@@ -130,7 +130,7 @@ class CrossOrigin:
         self._bucket_of = bucket_of
 
     async def preflight(self, request: Request) -> Response:
-        """The answer to OPTIONS. Raises BadRequest, CorsForbidden."""
+        """The response to OPTIONS. Raises BadRequest, CorsForbidden."""
         if (name := self._bucket_of(request)) is None:
             raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
         if (bucket := await self._buckets.find(name)) is None:
@@ -139,7 +139,7 @@ class CrossOrigin:
         return Response(200, _titled(preflight(bucket.documents.cors, *map(request.header, names))))
 
     async def headers(self, request: Request) -> HeaderPairs:
-        """The CORS headers for the answer to any other request."""
+        """The CORS headers for the response to any other request."""
         origin = request.header(b"origin")
         if origin is None or request.method == "OPTIONS" or request.refusal is not None:
             return ()
@@ -147,7 +147,7 @@ class CrossOrigin:
             bucket = self._bucket_of(request)
             rules = (await self._buckets.require(bucket)).documents.cors if bucket is not None else ()
         except AmberioError:
-            return ()  # without rules no page may read the answer; the answer itself reports the error
+            return ()  # without rules no page may read the response; the response itself reports the error
         return _titled(actual(rules, origin, request.method))
 
 

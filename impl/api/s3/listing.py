@@ -102,7 +102,7 @@ async def list_keys(
 
 
 async def _flat(source: PageSource[T], prefix: str, after: str | None, max_keys: int) -> KeyPage[T]:
-    """Without a delimiter, no key needs a look of its own."""
+    """Without a delimiter, keys need not be examined one by one."""
     items: list[tuple[str, T]] = []
     while len(items) <= max_keys:
         page = await source(prefix, after, max_keys + 1 - len(items))

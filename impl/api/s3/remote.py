@@ -37,7 +37,7 @@ _FINAL_CODES: Final = frozenset((
     "InvalidURI", "KeyTooLongError", "MetadataTooLarge", "NoSuchKey", "NoSuchVersion", "NotImplemented",
     "PreconditionFailed", "RequestHeaderSectionTooLarge",
 ))  # fmt: skip
-"""Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is mended."""
+"""Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is fixed."""
 
 
 class S3Remote:

@@ -56,7 +56,7 @@ async def go_back(call: S3Call, operation: str, node: ObjectNode) -> None:
 
 
 def headers_of(view: Viewpoint) -> HeaderPairs:
-    """The sequence number that an answer reflects, if it is about a logged bucket."""
+    """The sequence number that a response reflects, if it is about a logged bucket."""
     return () if view.seen is None else ((SEQ, str(view.seen)),)
 
 

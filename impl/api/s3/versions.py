@@ -12,7 +12,7 @@ from impl.api.s3.call import http_time
 from impl.model import NULL_VERSION, Head
 from impl.node.interface import Made, Written
 from impl.s3_errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
-from impl.services.objects.versions import NULL, no_room, spelled
+from impl.services.objects.versions import NULL, version_text, why_full
 from impl.services.rules.bucket import Bucket
 
 ID: Final = "x-amz-version-id"
@@ -56,17 +56,17 @@ def headers_of_delete(bucket: Bucket, written: Written, requested: int | None) -
 
 def headers_of_copy(bucket: Bucket, written: Written, source: Head) -> HeaderPairs:
     """The headers that describe the version that a copy created, and the source version."""
-    of_source = () if source.version == NULL_VERSION else ((SOURCE_ID, spelled(source.version)),)
+    of_source = () if source.version == NULL_VERSION else ((SOURCE_ID, version_text(source.version)),)
     return (*of_source, *headers_of_write(bucket, written))
 
 
 def marker_of(written: Written) -> str | None:
     """The id of the delete marker that a delete created or removed, or None."""
-    return spelled(written.version) if written.marker and written.outcome != "unchanged" else None
+    return version_text(written.version) if written.marker and written.outcome != "unchanged" else None
 
 
 def _id(bucket: Bucket, version: int) -> HeaderPairs:
-    return () if not bucket.versioning and version == NULL_VERSION else ((ID, spelled(version)),)
+    return () if not bucket.versioning and version == NULL_VERSION else ((ID, version_text(version)),)
 
 
 def _generation(generation: int) -> tuple[str, str]:
@@ -87,7 +87,7 @@ def named(bucket: Bucket, key: str, head: Head | None, version: int | None) -> H
     found = head.at(version) if head is not None else None
     if found is None:
         now = _generation(head.generation if head else 0)
-        raise NoSuchVersion(headers=(now,), Key=key, VersionId=spelled(version))
+        raise NoSuchVersion(headers=(now,), Key=key, VersionId=version_text(version))
     if found.marker:
         made_at = ("last-modified", http_time(found.updated_at_ms))
         about = (*headers_of_head(bucket, found), ("allow", "DELETE"), made_at)
@@ -97,5 +97,5 @@ def named(bucket: Bucket, key: str, head: Head | None, version: int | None) -> H
 
 def check_free_space(head: Head | None, parts: int, write_id: str | None = None) -> None:
     """Raises InvalidRequest if the object cannot take another version."""
-    if (fault := no_room(head, parts, write_id)) is not None:
-        raise InvalidRequest(fault)
+    if (problem := why_full(head, parts, write_id)) is not None:
+        raise InvalidRequest(problem)

@@ -41,8 +41,8 @@ class Websites:
         """The bucket whose website is at this host: `BUCKET.DOMAIN`, or the bucket that is named like a domain."""
         return name if (name := host_name(host)) in self._domains else bucket_of_host(host, self._domains)
 
-    async def answer(self, request: Request, bucket: str) -> Response:
-        """The answer to a browser; errors are HTML."""
+    async def respond(self, request: Request, bucket: str) -> Response:
+        """The response to a browser; errors are HTML."""
         request.operation = "s3_website"
         try:
             if request.method not in ("GET", "HEAD"):
@@ -51,7 +51,7 @@ class Websites:
             request.resource = f"/{bucket}{decode_path(request.path)}"
             if (website := request.bucket.documents.website) is None:
                 raise NoSuchWebsiteConfiguration(BucketName=bucket)
-            return await _Visit(request, bucket, website, self._s3).answer()
+            return await _Visit(request, bucket, website, self._s3).respond()
         except AmberioError as error:
             return _error_page(request, error)
 
@@ -67,7 +67,7 @@ class _Visit:
         scheme, host = "https" if request.is_tls else "http", request.header(b"host") or ""
         self._page = PageUrl(scheme, host, decode_path(request.path[1:]))
 
-    async def answer(self) -> Response:
+    async def respond(self) -> Response:
         if (redirect := self._by_rule(None)) is not None:
             return redirect
         try:

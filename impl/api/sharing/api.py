@@ -95,7 +95,7 @@ class SharingApi:
     async def handle(self, request: Request) -> Response:
         """Answer a request for a URL with /v1/ in it. Errors have the protocol's format."""
         try:
-            return await self._answer(request)
+            return await self._respond(request)
         except AmberioError as error:
             request.error_code = error.code
             text = "the provider may no longer read this table" if isinstance(error, AccessDenied) else str(error)
@@ -103,7 +103,7 @@ class SharingApi:
                 error.status, {"errorCode": _CODES.get(error.status, "INTERNAL_ERROR"), "message": text}
             )
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         name, names = _route(request)
         request.operation = f"sharing_{name}"
         call = _Call(request, names, dict(arguments.query_arguments(request.query)))

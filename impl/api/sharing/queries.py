@@ -74,7 +74,7 @@ class Question:
     def metadata(self) -> Response:
         """The schema."""
         version = self._as_of(self.asked.version, self.asked.timestamp)
-        return self._answer(version, version, [])
+        return self._response(version, version, [])
 
     def query(self) -> Response:
         """The files of a version; for a stream, those added and removed since one."""
@@ -89,7 +89,7 @@ class Question:
         files = [each.fields for each in self.history.files(version) if hints.may_match(predicate, each.fields, types)]
         if asked.limit_hint is not None and not asked.json_predicate_hints and not asked.predicate_hints:
             files = list(hints.up_to(asked.limit_hint, files))  # with a predicate, a file's rows may not count
-        return self._answer(version, version, [("file", version, FileAction("add", each)) for each in files])
+        return self._response(version, version, [("file", version, FileAction("add", each)) for each in files])
 
     def changes(self) -> Response:
         """The change data feed."""
@@ -138,9 +138,9 @@ class Question:
             ]
             if len(files) > FILES_MAX:
                 raise CatalogError(f"these versions change more than {FILES_MAX} files; ask for fewer")
-        return self._answer(first, self._as_of(first, None) if with_schemas else last, files)
+        return self._response(first, self._as_of(first, None) if with_schemas else last, files)
 
-    def _answer(self, version: int, described: int, files: Sequence[tuple[str, int, FileAction | None]]) -> Response:
+    def _response(self, version: int, described: int, files: Sequence[tuple[str, int, FileAction | None]]) -> Response:
         protocol, is_delta = self.history.describe(described).protocol, self._is_delta(described)
         end = self.offset + (self.asked.max_files or len(files))
         lines = [

@@ -57,7 +57,7 @@ class BothApis:
         write_id: str = "",
         headers: Mapping[str, str] | None = None,
     ) -> int:
-        """The status of the answer."""
+        """The status of the response."""
         return (await self.reply(who, method, path, query, body, write_id, headers)).status
 
     async def reply(

@@ -12,16 +12,16 @@ BLOB = "/_/api/v1/blobs/backups/k"
 
 async def race(turns_of_root: tuple[int, ...]) -> tuple[int, int, bool]:
     """The statuses of root's write and of CreateBucket, and whether the bucket existed before root's first step."""
-    faces, waiting, existed = BothApis(), dict[object, asyncio.Event](), list[bool]()
+    apis, waiting, existed = BothApis(), dict[object, asyncio.Event](), list[bool]()
 
     async def step() -> None:
         await waiting.setdefault(asyncio.current_task(), asyncio.Event()).wait()
         if asyncio.current_task() is write:
-            existed.append("/b/backups" in faces.node.heads and not faces.node.heads["/b/backups"].deleted)
+            existed.append("/b/backups" in apis.node.heads and not apis.node.heads["/b/backups"].deleted)
 
-    vars(faces.node)["_pass"] = step
-    write = asyncio.create_task(faces.request(ROOT, "PUT", BLOB, body=b"secret"))
-    create = asyncio.create_task(faces.request("alice", "PUT", "/backups"))
+    vars(apis.node)["_pass"] = step
+    write = asyncio.create_task(apis.request(ROOT, "PUT", BLOB, body=b"secret"))
+    create = asyncio.create_task(apis.request("alice", "PUT", "/backups"))
     for turn in range(30):
         await asyncio.sleep(0)
         assert all(task.done() or task in waiting for task in (write, create))
@@ -39,13 +39,13 @@ def test_a_write_outside_buckets_and_the_creation_of_a_bucket_over_it_never_both
 
 
 def test_a_slow_upload_does_not_land_in_a_bucket_that_was_created_meanwhile() -> None:
-    async def story() -> None:
-        faces, body = BothApis(), BodyStream(None, 100, on_full=lambda _: None)
-        write = asyncio.create_task(faces.request(ROOT, "PUT", BLOB, body=body))
-        await until(lambda: faces.node.calls)
-        assert await faces.request("alice", "PUT", "/backups") == 200
+    async def steps() -> None:
+        apis, body = BothApis(), BodyStream(None, 100, on_full=lambda _: None)
+        write = asyncio.create_task(apis.request(ROOT, "PUT", BLOB, body=body))
+        await until(lambda: apis.node.calls)
+        assert await apis.request("alice", "PUT", "/backups") == 200
         body.feed(b"secret")
         body.feed_end()
-        assert (await write, await faces.request("alice", "GET", BLOB)) == (409, 404)
+        assert (await write, await apis.request("alice", "GET", BLOB)) == (409, 404)
 
-    asyncio.run(story())
+    asyncio.run(steps())

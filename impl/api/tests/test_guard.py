@@ -43,18 +43,18 @@ statements = st.fixed_dictionaries(
 @given(st.lists(statements, max_size=3), st.sampled_from([*ACCOUNTS, "nobody"]), st.sampled_from(["a/1", "b"]))
 def test_both_apis_let_the_same_accounts_do_the_same(policy: list[dict[str, Any]], who: str, key: str) -> None:
     async def compare() -> None:
-        faces = BothApis()
-        assert await faces.request("alice", "PUT", "/the-bucket") == 200
-        assert await faces.request("alice", "PUT", f"/the-bucket/{key}", body=b"x") == 200
+        apis = BothApis()
+        assert await apis.request("alice", "PUT", "/the-bucket") == 200
+        assert await apis.request("alice", "PUT", f"/the-bucket/{key}", body=b"x") == 200
         if policy:
             document = json.dumps({"Statement": policy}).encode()
-            assert await faces.request("alice", "PUT", "/the-bucket", "policy", document) == 204
+            assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204
         for method, action in CASES:
-            by_s3 = await faces.request(who, method, f"/the-bucket/{key}")
-            native = await faces.request(who, method, f"{BLOBS}the-bucket/{key}")
+            by_s3 = await apis.request(who, method, f"/the-bucket/{key}")
+            native = await apis.request(who, method, f"{BLOBS}the-bucket/{key}")
             assert (by_s3 == 403) == (native == 403), (action, by_s3, native)
-        by_s3 = await faces.request(who, "GET", "/the-bucket", "prefix=a")
-        assert by_s3 == await faces.request(who, "GET", f"{PREFIX}/blobs", "prefix=the-bucket/a")
+        by_s3 = await apis.request(who, "GET", "/the-bucket", "prefix=a")
+        assert by_s3 == await apis.request(who, "GET", f"{PREFIX}/blobs", "prefix=the-bucket/a")
 
     asyncio.run(compare())
 
@@ -69,15 +69,15 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
         decided += 1
         return decision_of(policy, request)
 
-    async def story() -> None:
-        faces = BothApis()
-        assert await faces.request("alice", "PUT", "/the-bucket") == 200
+    async def steps() -> None:
+        apis = BothApis()
+        assert await apis.request("alice", "PUT", "/the-bucket") == 200
         some = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/other"}
         document = json.dumps({"Statement": some}).encode()
-        assert await faces.request("alice", "PUT", "/the-bucket", "policy", document) == 204
+        assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204
         keys = "".join(f"<Object><Key>{number}</Key></Object>" for number in range(100))
         batch = f"<Delete>{keys}</Delete>".encode()
-        deleting = asyncio.create_task(faces.reply("nobody", "POST", "/the-bucket", "delete", batch))
+        deleting = asyncio.create_task(apis.reply("nobody", "POST", "/the-bucket", "delete", batch))
         seen = [decided]
         while not deleting.done():
             await asyncio.sleep(0)
@@ -88,60 +88,60 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
 
     decision_of = Policy.decide
     monkeypatch.setattr(Policy, "decide", decide)
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 def test_a_slow_body_stays_out_of_the_next_bucket_of_its_name() -> None:
     """A slow write must not land in another account's bucket that later gets the same name."""
 
-    async def story() -> None:
-        faces = BothApis()
-        assert await faces.request("alice", "PUT", "/the-bucket") == 200
+    async def steps() -> None:
+        apis = BothApis()
+        assert await apis.request("alice", "PUT", "/the-bucket") == 200
         body = BodyStream(200_000, 2**40, lambda _: None)
-        writing = asyncio.create_task(faces.request("alice", "PUT", f"{BLOBS}the-bucket/k", body=body))
+        writing = asyncio.create_task(apis.request("alice", "PUT", f"{BLOBS}the-bucket/k", body=body))
         body.feed(bytes(100_000))
-        while not any(call.startswith("put the-bucket") for call in faces.node.calls):  # noqa: ASYNC110 - it has no event
+        while not any(call.startswith("put the-bucket") for call in apis.node.calls):  # noqa: ASYNC110 - it has no event
             await asyncio.sleep(0)
-        assert await faces.request("alice", "DELETE", "/the-bucket") == 204
-        assert await faces.request("bob", "PUT", "/the-bucket") == 200
+        assert await apis.request("alice", "DELETE", "/the-bucket") == 204
+        assert await apis.request("bob", "PUT", "/the-bucket") == 200
         body.feed(bytes(100_000))
         body.feed_end()
         assert await writing == 404
-        assert await faces.request("bob", "GET", "/the-bucket/k") == 404
+        assert await apis.request("bob", "GET", "/the-bucket/k") == 404
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 def test_a_bucket_that_older_versions_gave_to_a_key_belongs_to_its_account() -> None:
-    async def story() -> None:
-        faces = BothApis()
-        assert await faces.request("alice", "PUT", "/the-bucket") == 200
+    async def steps() -> None:
+        apis = BothApis()
+        assert await apis.request("alice", "PUT", "/the-bucket") == 200
         path = registers.path_of("the-bucket")
-        made = faces.node.heads[path]
+        made = apis.node.heads[path]
         by_key = tuple((name, "AKIAalice" if name == "owner" else value) for name, value in made.attributes)
-        faces.node.heads[path] = msgspec.structs.replace(made, attributes=by_key)
+        apis.node.heads[path] = msgspec.structs.replace(made, attributes=by_key)
         for who, status in (("alice", 200), ("bob", 403)):
-            assert await faces.request(who, "GET", "/the-bucket") == status
-            assert await faces.request(who, "GET", f"{PREFIX}/blobs", "prefix=the-bucket/") == status
+            assert await apis.request(who, "GET", "/the-bucket") == status
+            assert await apis.request(who, "GET", f"{PREFIX}/blobs", "prefix=the-bucket/") == status
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 def test_a_write_id_belongs_to_the_account_that_sends_it() -> None:
-    async def story() -> None:
-        faces = BothApis()
-        assert await faces.request("alice", "PUT", "/the-bucket") == 200
+    async def steps() -> None:
+        apis = BothApis()
+        assert await apis.request("alice", "PUT", "/the-bucket") == 200
         everybody = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
         document = json.dumps({"Statement": everybody}).encode()
-        assert await faces.request("alice", "PUT", "/the-bucket", "policy", document) == 204
+        assert await apis.request("alice", "PUT", "/the-bucket", "policy", document) == 204
         path = f"{BLOBS}the-bucket/k"
-        assert await faces.request("alice", "PUT", path, body=b"same", write_id="1") == 201
-        assert await faces.request("carol", "PUT", path, body=b"other", write_id="1") == 201
-        assert await faces.request("bob", "PUT", path, body=b"same", write_id="1") == 201
-        assert await faces.request("alice", "PUT", path, body=b"same", write_id="1") == 200
-        assert faces.node.heads["the-bucket/k"].generation == 3
+        assert await apis.request("alice", "PUT", path, body=b"same", write_id="1") == 201
+        assert await apis.request("carol", "PUT", path, body=b"other", write_id="1") == 201
+        assert await apis.request("bob", "PUT", path, body=b"same", write_id="1") == 201
+        assert await apis.request("alice", "PUT", path, body=b"same", write_id="1") == 200
+        assert apis.node.heads["the-bucket/k"].generation == 3
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 @pytest.mark.parametrize("opened", [(), ("healthz",), ("healthz", "metrics")])

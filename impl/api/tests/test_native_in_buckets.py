@@ -23,40 +23,40 @@ WRITERS = ["alice", ROOT, "nobody"]
 """An owner, a root key, and an anonymous client of an open native API: each is authorised differently."""
 
 
-def run(story: Callable[[BothApis], Awaitable[None]], versioning: str = "", who: str = "alice") -> None:
+def run(steps: Callable[[BothApis], Awaitable[None]], versioning: str = "", who: str = "alice") -> None:
     """Run a test scenario in which alice has a bucket with this versioning."""
 
     async def main() -> None:
-        faces = BothApis(native_anonymous=who == "nobody")
-        assert await faces.request("alice", "PUT", BUCKET) == 200
+        apis = BothApis(native_anonymous=who == "nobody")
+        assert await apis.request("alice", "PUT", BUCKET) == 200
         if versioning:
-            await version(faces, versioning)
-        await story(faces)
+            await version(apis, versioning)
+        await steps(apis)
 
     asyncio.run(main())
 
 
-async def version(faces: BothApis, status: str) -> None:
-    assert await faces.request("alice", "PUT", BUCKET, "versioning", DOCUMENT.format(status).encode()) == 200
+async def version(apis: BothApis, status: str) -> None:
+    assert await apis.request("alice", "PUT", BUCKET, "versioning", DOCUMENT.format(status).encode()) == 200
 
 
-async def allow(faces: BothApis, *statements: Mapping[str, object]) -> None:
+async def allow(apis: BothApis, *statements: Mapping[str, object]) -> None:
     document = json.dumps({"Statement": statements}).encode()
-    assert await faces.request("alice", "PUT", BUCKET, "policy", document) == 204
+    assert await apis.request("alice", "PUT", BUCKET, "policy", document) == 204
 
 
 @pytest.mark.parametrize("who", WRITERS)
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 def test_where_versions_are_kept_no_native_write_destroys_one(method: str, who: str) -> None:
-    async def story(faces: BothApis) -> None:
-        assert await faces.request("alice", "PUT", KEY, body=b"precious") == 200
-        await version(faces, "Enabled")
+    async def steps(apis: BothApis) -> None:
+        assert await apis.request("alice", "PUT", KEY, body=b"precious") == 200
+        await version(apis, "Enabled")
         for number in range(2):
-            assert await faces.request(who, method, NATIVE, body=b"other %d" % number) in (200, 201)
-        assert (await faces.reply("alice", "GET", KEY, "versionId=null")).body == b"precious"
-        assert len(faces.node.heads["the-bucket/k"].versions) == 3
+            assert await apis.request(who, method, NATIVE, body=b"other %d" % number) in (200, 201)
+        assert (await apis.reply("alice", "GET", KEY, "versionId=null")).body == b"precious"
+        assert len(apis.node.heads["the-bucket/k"].versions) == 3
 
-    run(story, who=who)
+    run(steps, who=who)
 
 
 @pytest.mark.parametrize("who", WRITERS)
@@ -64,74 +64,74 @@ def test_where_versions_are_kept_no_native_write_destroys_one(method: str, who: 
 @pytest.mark.parametrize("by", ["native", "s3", "batch"])
 @pytest.mark.parametrize("before", ["a native version", "an S3 object", "both"])
 def test_after_an_acknowledged_delete_nothing_is_read(before: str, by: str, versioning: str, who: str) -> None:
-    async def story() -> None:
-        faces = BothApis(native_anonymous=who == "nobody")
+    async def steps() -> None:
+        apis = BothApis(native_anonymous=who == "nobody")
         if before != "an S3 object":  # the bucket did not exist yet, so this creates a version where none would be kept
-            assert await faces.request(ROOT, "PUT", NATIVE, "versioned=true", b"old") == 201
-        assert await faces.request(ROOT, "PUT", BUCKET) == 200
-        bucket = of_head(BUCKET[1:], faces.node.heads[path_of(BUCKET[1:])])
-        await write_bucket(faces.node, replace(bucket, owner="alice"), "given")
+            assert await apis.request(ROOT, "PUT", NATIVE, "versioned=true", b"old") == 201
+        assert await apis.request(ROOT, "PUT", BUCKET) == 200
+        bucket = of_head(BUCKET[1:], apis.node.heads[path_of(BUCKET[1:])])
+        await write_bucket(apis.node, replace(bucket, owner="alice"), "given")
         if versioning:
-            await version(faces, versioning)
+            await version(apis, versioning)
         if before != "a native version":
-            assert await faces.request("alice", "PUT", KEY, body=b"new") == 200
+            assert await apis.request("alice", "PUT", KEY, body=b"new") == 200
         for _ in range(2):
             if by == "native":
-                assert await faces.request(who, "DELETE", NATIVE) == 200
+                assert await apis.request(who, "DELETE", NATIVE) == 200
             elif by == "s3":
-                assert await faces.request("alice", "DELETE", KEY) == 204
+                assert await apis.request("alice", "DELETE", KEY) == 204
             else:
                 batch = b"<Delete><Object><Key>k</Key></Object></Delete>"
-                assert b"<Deleted>" in (await faces.reply("alice", "POST", BUCKET, "delete", batch)).body
-            assert await faces.request("alice", "GET", KEY) == 404
-            assert await faces.request(who, "GET", NATIVE) == 410
+                assert b"<Deleted>" in (await apis.reply("alice", "POST", BUCKET, "delete", batch)).body
+            assert await apis.request("alice", "GET", KEY) == 404
+            assert await apis.request(who, "GET", NATIVE) == 410
         if before != "an S3 object":
-            assert await faces.request("alice", "GET", KEY, "versionId=1") == 200
+            assert await apis.request("alice", "GET", KEY, "versionId=1") == 200
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("versioning", ["", "Suspended"])
 def test_versions_are_refused_in_a_bucket_that_keeps_none(method: str, versioning: str) -> None:
-    async def story(faces: BothApis) -> None:
-        reply = await faces.reply("alice", method, NATIVE, "versioned=true")
+    async def steps(apis: BothApis) -> None:
+        reply = await apis.reply("alice", method, NATIVE, "versioned=true")
         assert reply.status == 400 and b"versioning" in reply.body
-        assert "the-bucket/k" not in faces.node.heads
+        assert "the-bucket/k" not in apis.node.heads
 
-    run(story, versioning)
+    run(steps, versioning)
 
 
 def test_a_native_delete_marker_keeps_its_bucket_as_one_of_s3_does() -> None:
-    async def story(faces: BothApis) -> None:
-        assert await faces.request("alice", "DELETE", NATIVE) == 200
-        assert faces.node.heads["the-bucket/k"].marker
+    async def steps(apis: BothApis) -> None:
+        assert await apis.request("alice", "DELETE", NATIVE) == 200
+        assert apis.node.heads["the-bucket/k"].marker
 
-    run(story, "Enabled")
+    run(steps, "Enabled")
 
 
 @pytest.mark.parametrize("version", ["1", "01", "0001"])
 def test_no_spelling_of_a_version_passes_by_a_policy_about_it(version: str) -> None:
-    async def story(faces: BothApis) -> None:
-        assert await faces.request("alice", "PUT", KEY, body=b"secret") == 200
+    async def steps(apis: BothApis) -> None:
+        assert await apis.request("alice", "PUT", KEY, body=b"secret") == 200
         everything = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
         of_version = {"Condition": {"StringEquals": {"s3:VersionId": "1"}}}
-        await allow(faces, everything, everything | of_version | {"Effect": "Deny"})
-        assert await faces.request("bob", "GET", NATIVE, f"version={version}") in (400, 403)
+        await allow(apis, everything, everything | of_version | {"Effect": "Deny"})
+        assert await apis.request("bob", "GET", NATIVE, f"version={version}") in (400, 403)
 
-    run(story, "Enabled")
+    run(steps, "Enabled")
 
 
 @pytest.mark.parametrize(("given", "status"), [("*", 201), ('"abc"', 403), (None, 403)])
 def test_only_a_write_that_replaces_nothing_satisfies_a_write_once_policy(given: str | None, status: int) -> None:
-    async def story(faces: BothApis) -> None:
+    async def steps(apis: BothApis) -> None:
         puts = {"Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::the-bucket/*"}
         unconditional = {"Condition": {"Null": {"s3:if-none-match": "true"}}}
-        await allow(faces, puts | {"Effect": "Allow"}, puts | unconditional | {"Effect": "Deny"})
+        await allow(apis, puts | {"Effect": "Allow"}, puts | unconditional | {"Effect": "Deny"})
         headers = {} if given is None else {"If-None-Match": given}
-        assert await faces.request("bob", "PUT", NATIVE, body=b"x", headers=headers) == status
+        assert await apis.request("bob", "PUT", NATIVE, body=b"x", headers=headers) == status
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("who", WRITERS)
@@ -148,45 +148,44 @@ def test_only_a_write_that_replaces_nothing_satisfies_a_write_once_policy(given:
     ],
 )
 def test_what_a_native_write_cannot_honour_is_refused(headers: dict[str, str], status: int, who: str) -> None:
-    async def story(faces: BothApis) -> None:
-        assert await faces.request("alice", "PUT", KEY, body=b"kept") == 200
+    async def steps(apis: BothApis) -> None:
+        assert await apis.request("alice", "PUT", KEY, body=b"kept") == 200
         for method in ("PUT", "DELETE"):
-            assert await faces.request(who, method, NATIVE, body=b"x", headers=headers) == status
-        assert (await faces.reply("alice", "GET", KEY)).body == b"kept"
+            assert await apis.request(who, method, NATIVE, body=b"x", headers=headers) == status
+        assert (await apis.reply("alice", "GET", KEY)).body == b"kept"
 
-    run(story, who=who)
+    run(steps, who=who)
 
 
 @pytest.mark.parametrize("query", ["versionId=1", "tagging", "uploadId=1&partNumber=1", "X-Amz-Copy-Source=a%2Fb"])
 def test_arguments_that_a_native_write_does_not_know_are_refused(query: str) -> None:
-    async def story(faces: BothApis) -> None:
+    async def steps(apis: BothApis) -> None:
         for method in ("PUT", "DELETE"):
-            assert await faces.request("alice", method, NATIVE, query, b"x") == 400
-        assert "the-bucket/k" not in faces.node.heads
+            assert await apis.request("alice", method, NATIVE, query, b"x") == 400
+        assert "the-bucket/k" not in apis.node.heads
 
-    run(story)
+    run(steps)
 
 
 def test_the_expected_owner_may_be_the_owner() -> None:
-    async def story(faces: BothApis) -> None:
+    async def steps(apis: BothApis) -> None:
         for owner, status in (("alice", 201), ("bob", 403)):
             expected = {"x-amz-expected-bucket-owner": owner}
-            assert await faces.request("alice", "PUT", NATIVE, body=b"x", headers=expected) == status
-            assert await faces.request(ROOT, "GET", NATIVE, headers=expected) == (200 if status == 201 else 403)
+            assert await apis.request("alice", "PUT", NATIVE, body=b"x", headers=expected) == status
+            assert await apis.request(ROOT, "GET", NATIVE, headers=expected) == (200 if status == 201 else 403)
             in_query = f"X-Amz-Expected-Bucket-Owner={owner}"
-            assert await faces.request("alice", "PUT", NATIVE, in_query, b"x") == status
+            assert await apis.request("alice", "PUT", NATIVE, in_query, b"x") == status
         assert (
-            await faces.request(ROOT, "PUT", f"{BLOBS}nowhere/k", headers={"x-amz-expected-bucket-owner": "root"})
-            == 403
+            await apis.request(ROOT, "PUT", f"{BLOBS}nowhere/k", headers={"x-amz-expected-bucket-owner": "root"}) == 403
         )
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("size_bytes", [1, 100_000])
 @pytest.mark.parametrize("versioning", ["", "Enabled"])
 def test_a_native_body_has_the_md5_that_its_client_declares(versioning: str, size_bytes: int) -> None:
-    async def story(faces: BothApis) -> None:
+    async def steps(apis: BothApis) -> None:
         body = bytes(size_bytes)
 
         def sent() -> bytes | BodyStream:
@@ -200,18 +199,18 @@ def test_a_native_body_has_the_md5_that_its_client_declares(versioning: str, siz
         right = base64.b64encode(hashlib.md5(body).digest()).decode()
         wrong = base64.b64encode(bytes(16)).decode()
         for md5, status in ((wrong, 400), ("no digest", 400), (right, 201)):
-            assert await faces.request("alice", "PUT", NATIVE, body=sent(), headers={"Content-MD5": md5}) == status
-        assert faces.node.heads["the-bucket/k"].generation == 1
+            assert await apis.request("alice", "PUT", NATIVE, body=sent(), headers={"Content-MD5": md5}) == status
+        assert apis.node.heads["the-bucket/k"].generation == 1
 
-    run(story, versioning)
+    run(steps, versioning)
 
 
 def test_a_write_id_is_that_of_one_media_type() -> None:
-    async def story(faces: BothApis) -> None:
+    async def steps(apis: BothApis) -> None:
         for media_type, status in (("text/a", 201), ("text/b", 409), ("", 409), ("text/a", 200)):
             headers = {"Content-Type": media_type}
-            assert await faces.request("alice", "PUT", NATIVE, body=b"x", write_id="1", headers=headers) == status
-            assert (await faces.reply("alice", "GET", NATIVE)).headers["content-type"] == "text/a"
-        assert await faces.request("alice", "DELETE", NATIVE, write_id="1") == 409
+            assert await apis.request("alice", "PUT", NATIVE, body=b"x", write_id="1", headers=headers) == status
+            assert (await apis.reply("alice", "GET", NATIVE)).headers["content-type"] == "text/a"
+        assert await apis.request("alice", "DELETE", NATIVE, write_id="1") == 409
 
-    run(story)
+    run(steps)

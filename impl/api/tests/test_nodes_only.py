@@ -76,9 +76,9 @@ def test_what_was_spent_is_remembered_only_while_it_could_be_used_again() -> Non
     for _ in range(5):
         assert node.request(SECRET.headers("POST", TARGET, node.challenge())).status == 200
         node.clock.now_s += GOOD_S / 2
-    door = node._handle.__closure__
-    assert door is not None
-    spent = next(cell.cell_contents for cell in door if isinstance(cell.cell_contents, NodesOnly))._spent
+    nodes_only = node._handle.__closure__
+    assert nodes_only is not None
+    spent = next(cell.cell_contents for cell in nodes_only if isinstance(cell.cell_contents, NodesOnly))._spent
     assert len(spent) <= 3
 
 

@@ -105,7 +105,7 @@ def test_keys_are_reloaded_while_requests_occupy_all_shared_threads(operator: Op
         (loop := asyncio.get_running_loop()).set_default_executor(ThreadPoolExecutor(1))
         loop.run_in_executor(None, (over := threading.Event()).wait)
         try:
-            await asyncio.wait_for(KeysFile(None).look(operator.file, operator.reloads.reload), WAIT_S)
+            await asyncio.wait_for(KeysFile(None).run_pass(operator.file, operator.reloads.reload), WAIT_S)
         finally:
             over.set()
 

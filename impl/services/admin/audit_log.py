@@ -1,8 +1,8 @@
 """One node's audit log: a SQLite database of its own, so that it works without a quorum.
 
-Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, room is taken from
-the source with the most events: one operation of one account. While the disk takes no writes, events wait in memory and
-requests go on: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
+Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, space is taken
+from the source with the most events: one operation of one account. While the disk takes no writes, events wait in
+memory and requests go on: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ Result = TypeVar("Result")
 WAITING_MAX: Final = 20_000
 """Events of one kind that wait for the disk; further ones are counted as lost."""
 WAIT_S: Final = 2.0
-"""How long an answer waits for its event to be on disk."""
+"""How long a response waits for its event to be on disk."""
 FLUSH_EVERY_S: Final = 1.0
 """How often the events are written that no response waits for."""
 PAGE_MAX: Final = 1000

@@ -1,6 +1,6 @@
 """Rate limits of keys and accounts on one node: token buckets that hold one second's worth. Pure.
 
-The size of an answer is not known beforehand, so bytes are charged afterwards. A large transfer is never refused or
+The size of a response is not known beforehand, so bytes are charged afterwards. A large transfer is never refused or
 slowed down for its size; it leaves a debt, and further requests are refused until that is paid off.
 """
 

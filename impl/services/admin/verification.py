@@ -1,4 +1,4 @@
-"""Has the checker judge a snapshot of a running cluster's traces. It runs as a program: the server never imports it."""
+"""Runs the checker on a snapshot of a running cluster's traces. It runs as a program: the server never imports it."""
 
 import asyncio
 import importlib.util
@@ -53,7 +53,7 @@ class VerificationResult(msgspec.Struct, kw_only=True):
 async def verify(
     source: TraceSource, run: Path, since_ms: int, on_stage: Callable[[str], None], bytes_max: float
 ) -> VerificationResult:
-    """Judge the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
+    """Check the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
     try:
         if importlib.util.find_spec("checker") is None:
             raise NotYetBuilt("this installation has no checker; run `amberio verify` where pip has installed Amberio")
@@ -168,6 +168,6 @@ def _untraced(members: set[str], files: Sequence[_TraceFile]) -> list[str]:
 
 
 def _missing(files: Sequence[_TraceFile]) -> list[str]:
-    """The incarnations that have no trace, though the next one of the same life has."""
+    """The incarnations that have no trace, though the next one of the same disk generation has."""
     earlier = {f"{file.node}.{file.incarnation - 1}" for file in files if file.incarnation % INCARNATIONS > 1}
     return sorted(earlier - {file.name for file in files})

@@ -124,7 +124,7 @@ class BucketGuard:
         if head is None or head.deleted or creation_id_of(head) != bucket.creation_id:
             raise NoSuchBucket(BucketName=bucket.name)
 
-    async def settle(self, bucket: Bucket, path: str, written: Made, token: str) -> None:
+    async def revalidate(self, bucket: Bucket, path: str, written: Made, token: str) -> None:
         """Confirm that a write can be acknowledged: its bucket exists, and a delete of it will see the object.
 
         Call this before acknowledging anything that must keep a bucket from being deleted, with the bucket as it was

@@ -132,7 +132,7 @@ class Buckets:
                 versioned=bucket.is_versioned,
             )
             if written.outcome != "refused":
-                await self.guard.settle(bucket, path, written, self.random.token())
+                await self.guard.revalidate(bucket, path, written, self.random.token())
 
         await asyncio.create_task(create())  # a quota has one reservation for each task
 

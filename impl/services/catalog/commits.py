@@ -42,7 +42,7 @@ class MetadataFile(NamedTuple):
 
     @property
     def fields(self) -> Json:
-        """Its part of an answer; a staged table has no location yet."""
+        """Its part of a response; a staged table has no location yet."""
         return ({"metadata-location": self.location} if self.location else {}) | {"metadata": msgspec.Raw(self.content)}
 
 

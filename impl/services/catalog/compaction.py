@@ -17,7 +17,7 @@ ACTION: Final = "MaintainTable"
 
 
 async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
-    """Carry out a plan, and return how much each step has done."""
+    """Execute a plan, and return how much each step has done."""
     done = {}
     if plan.compact_below_bytes is not None:
         done["compacted_files"] = await _compact(table, plan.compact_below_bytes)

@@ -28,7 +28,7 @@ STAGED_MS: Final = 7 * 86_400_000
 log = structlog.get_logger(__name__)
 
 
-async def look(catalog: Catalog, documents: DocumentBudget) -> None:
+async def run_pass(catalog: Catalog, documents: DocumentBudget) -> None:
     """One pass over the registers that fall to this node. A table that fails does not hold up the others."""
     async for path, head in walk(catalog.node, START):
         if is_ours(catalog.node, path):

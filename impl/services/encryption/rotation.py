@@ -79,7 +79,7 @@ class Rotation(Job):
     def __init__(self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes) -> None:
         self._outboxes = outboxes
         self.keys = keys
-        self.tasks = (BackgroundTask("master keys", self.look, self._rest, waits_first=False),)
+        self.tasks = (BackgroundTask("master keys", self.run_pass, self._wait, waits_first=False),)
         self.resealed = 0
         self._node = node
         self._clock = clock
@@ -139,7 +139,7 @@ class Rotation(Job):
             versions.append(replace(version, attributes=await self._resealed(key_ids, path, version.attributes)))
         return head_of(head.generation, tuple(versions), head.recent, head.updated_at_ms)
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Report missing keys; otherwise, finish the rotation that is under way, if any."""
         self._is_done = False
         self._requested.clear()
@@ -163,7 +163,7 @@ class Rotation(Job):
         yield metrics.MASTER_KEYS_MISSING.of(self._missing)
         yield metrics.RESEALED.of(self.resealed)
 
-    async def _rest(self) -> None:
+    async def _wait(self) -> None:
         if not self._is_done:
             await self._clock.sleep(AGAIN_S)
             return

@@ -63,7 +63,7 @@ class Content(NamedTuple):
         return b"".join([piece async for piece in self.pieces(start, end)])
 
     async def for_response(self, start: int, end: int) -> bytes | AsyncIterator[bytes | memoryview]:
-        """The same as the body of an answer. The first piece is read now, so that an early error gets its status."""
+        """The same as the body of a response. The first piece is read now, so that an early error gets its status."""
         if self.head.body is not None:
             return await self.read(start, end)
         pieces = self.pieces(start, end)

@@ -1,1 +1,1 @@
-"""The background jobs that carry out the rules of buckets: lifecycle, notifications, replication, access logs."""
+"""The background jobs that execute the rules of buckets: lifecycle, notifications, replication, access logs."""

@@ -29,7 +29,7 @@ class Body(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """The answer of an S3 store; header names are in lower case."""
+    """The response of an S3 store; header names are in lower case."""
 
     status: int
     headers: Mapping[str, str]

@@ -116,7 +116,7 @@ def _tls(ca_file: Path | None) -> ssl.SSLContext:
 
 
 def _append(file: Path, line: bytes) -> None:
-    """The file is opened each time, so that it can be rotated. A line that a crash cut short spoils no other."""
+    """The file is opened each time, so that it can be rotated. A line that a crash cut short damages no other."""
     try:
         with file.open("a+b") as opened:
             size_bytes = opened.tell()

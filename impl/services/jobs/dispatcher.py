@@ -28,9 +28,9 @@ AT_ONCE: Final = 8
 """The keys that a node delivers to one target at once. After as many failures, a bucket waits for the next pass."""
 CHANGES_MAX: Final = 200
 """The most changes of one key in a pass, so that a busy key does not hold up the others."""
-RESTS_PER_SCAN: Final = 10
-"""A node rests this many times as long as it took to list the outboxes, up to REST_S_MAX."""
-REST_S_MAX: Final = 30.0
+WAIT_FACTOR: Final = 10
+"""A node waits this many times as long as it took to list the outboxes, up to WAIT_S_MAX."""
+WAIT_S_MAX: Final = 30.0
 UNKNOWN: Final = "unknown targets"
 
 log = structlog.get_logger(__name__)
@@ -44,7 +44,7 @@ class _Lane:
         self.has_work = asyncio.Event()
         self.passes = 0
 
-    async def rest(self) -> None:
+    async def wait(self) -> None:
         await self.has_work.wait()
         self.has_work.clear()
 
@@ -70,9 +70,9 @@ class Dispatcher(Job):
     def _tasks(self) -> Iterator[BackgroundTask]:
         """Its tasks; none without targets."""
         if self._targets:
-            yield BackgroundTask("outboxes", self._scan, self._rest, waits_first=True)
+            yield BackgroundTask("outboxes", self._scan, self._wait, waits_first=True)
             for name, lane in self._lanes.items():
-                yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.rest, waits_first=True)
+                yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.wait, waits_first=True)
 
     def collect(self) -> Iterator[Metric]:
         """Its metrics, for Prometheus."""
@@ -83,8 +83,8 @@ class Dispatcher(Job):
         yield metrics.UNDELIVERED_OLDEST_SECONDS.by({(name,): (now_ms - of.since_ms) / 1000 for name, of in backlog})
         yield metrics.REPLICATED_BYTES.by(self._replicator.sent_bytes)
 
-    async def _rest(self) -> None:
-        earned_s = min(RESTS_PER_SCAN * self._scan_s, REST_S_MAX)
+    async def _wait(self) -> None:
+        earned_s = min(WAIT_FACTOR * self._scan_s, WAIT_S_MAX)
         await self._clock.sleep(max(self._writers.settings.deliver_every_s, earned_s))
 
     async def _scan(self) -> None:

@@ -1,8 +1,8 @@
-"""Carries out lifecycle rules. Spec: Judge and Expire of Retention.tla.
+"""Executes lifecycle rules. Spec: Select and Expire of Retention.tla.
 
 A bucket falls to the first live node of its register's slot, which lists it page by page. A list only suggests keys:
-before each step, rules and head are read and judged again, and the step is conditional on the generation that was
-judged. So it does no harm if two nodes work on one bucket, or if a page is done twice.
+before each step, rules and head are read and checked again, and the step is conditional on the generation that was
+checked. So it does no harm if two nodes work on one bucket, or if a page is done twice.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ from impl.services.rules.replication import STATUS
 PAGE: Final = 250
 AT_ONCE: Final = 4
 WORK_MAX: Final = 2000
-"""After judging so many rules, which takes milliseconds, other tasks get their turn."""
+"""After evaluating so many rules, which takes milliseconds, other tasks get their turn."""
 FIRST_PASS_S: Final = 300.0
 """The longest wait for the first lifecycle pass, so that a node that often restarts still makes one."""
 CURSORS: Final = SYSTEM_START + "l/"
@@ -176,16 +176,16 @@ class Lifecycle(Job):
 
     async def _take(self, step: Step, bucket: Bucket, path: str, head: Head) -> Written:
         node = self._buckets.writers.into(bucket, LIFECYCLE)
-        judged = Condition("generation_is", generation=head.generation)
+        unchanged = Condition("generation_is", generation=head.generation)
         if step.action == "expire":
-            return await delete_current(node, bucket, path, condition=judged, write_id=None)
+            return await delete_current(node, bucket, path, condition=unchanged, write_id=None)
         if step.action != "transition":
-            return await node.delete(path, condition=judged, write_id=None, version=step.version)
+            return await node.delete(path, condition=unchanged, write_id=None, version=step.version)
         assert self._node.cold_tier is not None
         await self._node.cold_tier.archive(path)  # from now on the archive follows the path, whatever its mode
         cold = with_attribute(head.attributes, EVICT_AFTER, attribute(head.attributes, EVICT_AFTER) or "0")
         cold = with_attribute(cold, STORAGE_CLASS, step.storage_class)
-        return await node.amend(path, condition=judged, write_id=None, version=step.version, attributes=cold)
+        return await node.amend(path, condition=unchanged, write_id=None, version=step.version, attributes=cold)
 
     def _failed(self, path: str, error: AmberioError) -> None:
         self.errors += 1

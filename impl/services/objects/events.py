@@ -1,4 +1,4 @@
-"""Which event a change is, and which targets are owed it by the rules of its bucket. Pure."""
+"""Which event a change is, and which targets must get it by the rules of its bucket. Pure."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -41,7 +41,7 @@ def event_of(operation: Operation, origin: Origin) -> EventName | None:
 
 
 def deliveries(documents: Documents, event: EventName, subject: Subject) -> Iterator[Delivery]:
-    """What is owed for an event of a version."""
+    """The deliveries for an event of a version."""
     for subscription in documents.notification.subscriptions if documents.notification else ():
         if subscription.selects(event, subject.key):
             yield Delivery(subscription.target, subscription.id)

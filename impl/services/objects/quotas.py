@@ -23,8 +23,8 @@ from impl.services.registers import walk
 from impl.services.rules.bucket import Bucket, Quota
 
 FRESH_S: Final = 5.0
-"""A measurement is used for this long, or for REST times as long as it took."""
-REST: Final = 20
+"""A measurement is used for this long, or for WAIT_FACTOR times as long as it took."""
+WAIT_FACTOR: Final = 20
 WAIT_S: Final = 3.0
 """How long a write waits for a measurement."""
 PAGE: Final = 250
@@ -78,7 +78,7 @@ class _Ledger:
 
     def can_afford_measuring(self, now_s: float) -> bool:
         """Is the bucket small, or the last measurement long enough ago?"""
-        return self.usage.versions <= PAGE or now_s - self.ended_s > REST * self.took_s
+        return self.usage.versions <= PAGE or now_s - self.ended_s > WAIT_FACTOR * self.took_s
 
 
 class Quotas:
@@ -99,7 +99,7 @@ class Quotas:
         return ledger.usage
 
     async def reserve(self, bucket: Bucket, path: str | None, size_bytes: int) -> None:
-        """Reserve room for an object, or without `path` for a part of an upload. Raises QuotaExceeded.
+        """Reserve quota for an object, or without `path` for a part of an upload. Raises QuotaExceeded.
 
         A reservation belongs to the current task, which serves one request; a second call only adds what the first did
         not cover. It counts until a measurement has begun after the task's end, whether the write succeeded or not.
@@ -121,7 +121,7 @@ class Quotas:
         ledger.admitted += more
 
     async def admit(self, bucket: Bucket | None, path: str, body: BodySource) -> BodySource:
-        """The body to store, once there is room for all of it. Raises QuotaExceeded, DiskFull, and the body's errors.
+        """The body to store, once the quota allows all of it. Raises QuotaExceeded, DiskFull, and the body's errors.
 
         Stored parts stay until they are collected, so a body of unknown length is spooled until its length is known.
         """

@@ -27,7 +27,7 @@ _RANDOM_BITS: Final = 80
 _TIME_BITS: Final = 48
 
 
-def spelled(version: int) -> str:
+def version_text(version: int) -> str:
     """A version's id as clients see it: the generation that created it, or `null`."""
     return NULL if version == NULL_VERSION else str(version)
 
@@ -40,10 +40,10 @@ def blob_id(path: str, version: Head) -> str:
     return str(ULID.from_int(number))
 
 
-def no_room(head: Head | None, parts: int, write_id: str | None) -> str | None:
+def why_full(head: Head | None, parts: int, write_id: str | None) -> str | None:
     """Why the path cannot take another version with this many parts, or None if it can.
 
-    A retry needs no room: its version is there already.
+    A retry needs no space: its version is there already.
     """
     if head is None or recorded(head, write_id) is not None:
         return None
@@ -52,10 +52,10 @@ def no_room(head: Head | None, parts: int, write_id: str | None) -> str | None:
     count = parts + sum(len(version.parts) for version in head.versions)
     if count > PARTS_MAX:
         return f"The object's versions would have {count} parts together, of at most {PARTS_MAX}; delete some of them."
-    return no_room_for_metadata(head)
+    return why_metadata_full(head)
 
 
-def no_room_for_metadata(head: Head | None) -> str | None:
+def why_metadata_full(head: Head | None) -> str | None:
     """Why the path can take no more metadata, or None if it can."""
     if head is None or sum(metadata_bytes(version.attributes) for version in head.versions) <= METADATA_BYTES_MAX:
         return None
@@ -93,6 +93,6 @@ async def add_delete_marker(
     """
     if versioned:
         head = await node.head(path)
-        if head is not None and head.marker and (fault := no_room(head, 0, write_id)) is not None:
-            raise InvalidArgument(fault)
+        if head is not None and head.marker and (problem := why_full(head, 0, write_id)) is not None:
+            raise InvalidArgument(problem)
     return await node.mark(path, condition=condition, write_id=write_id, versioned=versioned)

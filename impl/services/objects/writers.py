@@ -19,7 +19,7 @@ from impl.protocol.events import Operation
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.s3_errors import NoSuchVersion, PreconditionFailed
 from impl.services.objects import events
-from impl.services.objects.versions import spelled
+from impl.services.objects.versions import version_text
 from impl.services.outbox import Origin, OutboxEntry, Outboxes, announced, finished, withdrawn
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
@@ -125,7 +125,7 @@ class _Writer:
         ]
         latest = max(replicas.values(), default=None)
         if latest is not None and (copies or latest.position >= stamp.position):
-            held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", spelled(version)) for version in copies))
+            held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", version_text(version)) for version in copies))
             raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one", headers=held)
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
         condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
@@ -147,7 +147,7 @@ class _Writer:
             return await self._execute(path, entry, partial(make, **terms))
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> OutboxEntry | None:
-        """The entry for a change; None if no target is owed it."""
+        """The entry for a change; None if no target must get it."""
         event = events.event_of(operation, self._origin)
         subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
         if event is None or not (deliveries := tuple(events.deliveries(self._bucket.documents, event, subject))):

@@ -31,7 +31,7 @@ NAME_CHARS_MAX: Final = 63
 DECODED_MAX: Final = 256
 """How many buckets are kept decoded: every request needs its own."""
 DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX - 128
-"""The limit for all documents together, as JSON: what fits in a head, less room for a quota."""
+"""The limit for all documents together, as JSON: what fits in a head, less space for a quota."""
 Versioning = Literal["", "Enabled", "Suspended"]
 _VERSIONINGS: Final[dict[str, Versioning]] = {"": "", "Enabled": "Enabled", "Suspended": "Suspended"}
 _CREATED: Final = "created-ms"

@@ -62,8 +62,8 @@ def run(job: SelectJob, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
             result += write(row)
             if len(result) > RESULT_BYTES_MAX:
                 raise QueryError(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
-    except QueryError as fault:
-        return Ending(str(fault)[:300]), b""
+    except QueryError as error:
+        return Ending(str(error)[:300]), b""
     except _OF_INPUT as error:
         return Ending(f"The query does not fit the object: {error!r:.200}"), b""
     return Ending("", scanned.read_bytes, processed.read_bytes), bytes(result)

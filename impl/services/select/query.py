@@ -110,9 +110,9 @@ class SelectJob(msgspec.Struct):
 
 
 class Ending(msgspec.Struct):
-    """How a query ended. If there is a `fault`, there is no result."""
+    """How a query ended. If there is an `error`, there is no result."""
 
-    fault: str = ""
+    error: str = ""
     scanned_bytes: int = 0
     processed_bytes: int = 0
 

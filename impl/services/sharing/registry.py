@@ -28,7 +28,7 @@ class SharedTable(msgspec.Struct, frozen=True):
     """The Iceberg table `iceberg` of a bucket's catalog; or, if that is (), the Delta table at `location`.
 
     It is read with the current rights of the `key` that shared it, and only at the location and in the bucket that it
-    had then: whoever can replace the table must not be able to redirect the share. `creation_id` covers the bucket
+    had then: a user who can replace the table must not be able to redirect the share. `creation_id` covers the bucket
     and, for Iceberg, the table.
     """
 

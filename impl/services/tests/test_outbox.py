@@ -74,19 +74,19 @@ fates = st.sampled_from(["answered", "applied", "lost", "late", "stalled", "unre
 
 @given(st.lists(st.tuples(fates, st.sampled_from([1, 17])), max_size=4))
 def test_an_outbox_has_exactly_the_changes_that_happened(runs: list[tuple[str, int]]) -> None:
-    async def story() -> None:
+    async def steps() -> None:
         node = Fated()
         for fate in (fate for fate, times in runs for _ in range(times)):
             with suppress(AmberioError):
                 await node.change(fate)
         assert await node.abandon_all() == node.made
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 @pytest.mark.parametrize(("fate", "least"), [("lost", UNCONFIRMED_MAX), ("answered", 150)])
 def test_a_full_outbox_refuses_a_change_before_it_is_made(fate: str, least: int) -> None:
-    async def story() -> None:
+    async def steps() -> None:
         node = Fated()
         with pytest.raises(Overloaded):
             for _ in range(1000):
@@ -95,4 +95,4 @@ def test_a_full_outbox_refuses_a_change_before_it_is_made(fate: str, least: int)
         assert len(await node.writers.outboxes.update(PATH)) >= least
         assert await node.abandon_all() == node.made
 
-    asyncio.run(story())
+    asyncio.run(steps())

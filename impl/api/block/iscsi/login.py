@@ -92,21 +92,21 @@ class Login:
                 if is_done := flags & 3 == FULL_FEATURE:
                     await admit()
             except LoginRefused as refusal:
-                self._answer(request, 0, refusal.keys, refusal.status)
+                self._respond(request, 0, refusal.keys, refusal.status)
                 raise
-            self._answer(request, flags, keys)
+            self._respond(request, flags, keys)
             if is_done:
                 self._link.has_header_digest = self._digests.get("HeaderDigest") == "CRC32C"
                 self._link.has_data_digest = self._digests.get("DataDigest") == "CRC32C"
                 return
 
-    def _answer(self, request: Pdu, flags: int, keys: Mapping[str, object], status: int = 0) -> None:
+    def _respond(self, request: Pdu, flags: int, keys: Mapping[str, object], status: int = 0) -> None:
         ids = request.lun[:6] + (self._session if flags & 3 == FULL_FEATURE else 0).to_bytes(2)
         header = Header(Opcode.LOGIN_RESPONSE, request.tag, flags, lun=ids, tail=(status << 16, 0, 0))
         self._link.send(header, render_keys(keys.items()))
 
     def _step(self, request: Pdu) -> tuple[int, dict[str, object]]:
-        """The flags and keys of the answer to a request."""
+        """The flags and keys of the response to a request."""
         stage = request.flags >> 2 & 3
         self._text += request.segment
         if len(self._text) > TEXT_BYTES_MAX:

@@ -1,4 +1,4 @@
-"""iSCSI targets: their names, discovery, and the life of a session."""
+"""iSCSI targets: their names, discovery, and the lifecycle of a session."""
 
 import asyncio
 from collections.abc import Iterator, Mapping

@@ -42,7 +42,7 @@ class Option(IntEnum):
 
 
 class Reply(IntEnum):
-    """The answers to options; errors have the top bit."""
+    """The responses to options; errors have the top bit."""
 
     ACK = 1
     SERVER = 2
@@ -113,7 +113,7 @@ class _Handshake:
                 await self._export_name(payload, padding=b"" if flags & NO_ZEROES else bytes(124))
                 continue
             try:
-                await self._answer(payload)
+                await self._respond(payload)
             except struct.error:
                 self._reply(Reply.INVALID, b"the option is cut short")
             except AmberioError as error:
@@ -124,7 +124,7 @@ class _Handshake:
     def _needs_tls(self) -> bool:
         return self._client == ANONYMOUS and not self._server.is_anonymous
 
-    async def _answer(self, payload: bytes) -> None:
+    async def _respond(self, payload: bytes) -> None:
         match self._option:
             case Option.ABORT:
                 self._reply(Reply.ACK)

@@ -129,9 +129,9 @@ class Transmission:
         async with self._connection.reserved(min(request.length, PAYLOAD_BYTES_MAX) if has_data else 0):
             payload = await self._connection.receive(request.length) if has_payload else b""
             received.set()
-            await self._answer(request, payload)
+            await self._respond(request, payload)
 
-    async def _answer(self, request: _Request, payload: bytes) -> None:
+    async def _respond(self, request: _Request, payload: bytes) -> None:
         try:
             code, chunks = 0, await self._execute(request, payload) or [(NONE, b"", b"")]
         except AmberioError as error:

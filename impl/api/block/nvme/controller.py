@@ -12,7 +12,7 @@ from impl.api.block.nvme.wire import QUEUE_ENTRIES, Command, NvmeError, Queue, S
 
 IO_QUEUES_MAX: Final = 4
 POLL_S: Final = 0.25
-"""How soon a host is told that a volume has moved or grown."""
+"""How soon a host is notified that a volume has moved or grown."""
 PROPERTY_SET, CONNECT, PROPERTY_GET = 0, 1, 4
 CAP, VS, CC, CSTS = 0x00, 0x08, 0x14, 0x1C
 CAPABILITIES: Final = QUEUE_ENTRIES - 1 | 1 << 16 | 30 << 24 | 1 << 37
@@ -69,8 +69,8 @@ class Controller:
         self.features = {QUEUE_COUNTS: (IO_QUEUES_MAX - 1) * 0x10001, EVENT_MASK: 0, KEEP_ALIVE_MS: 0}
         self._discover = discover
         self._properties = {CAP: CAPABILITIES, VS: pages.VERSION, CC: 0, CSTS: 0}
-        self._told_access = self._access_changes = 0
-        self._told_bytes = namespace.export.size_bytes if namespace else 0
+        self._reported_access = self._access_changes = 0
+        self._reported_bytes = namespace.export.size_bytes if namespace else 0
 
     async def execute(self, command: Command) -> int | bytes:
         """Run a command of the admin queue. Raises Failed."""
@@ -128,8 +128,8 @@ class Controller:
             case Log.DISCOVERY if self.namespace is None:
                 return await self._discover()
             case Log.ANA if self.namespace is not None:
-                self._tell(await self.namespace.access())
-                return pages.access_log(self._told_access, self._access_changes, not command.entry[41] & 1)
+                self._report(await self.namespace.access())
+                return pages.access_log(self._reported_access, self._access_changes, not command.entry[41] & 1)
             case Log.CHANGED_NAMESPACES:
                 return struct.pack("<I", pages.NAMESPACE)
             case Log.HEALTH:
@@ -139,17 +139,17 @@ class Controller:
         raise NvmeError(Status.INVALID_LOG_PAGE)
 
     async def _next_event(self, namespace: Namespace) -> int:
-        """Wait until the volume differs from what the host was last told."""
+        """Wait until the volume differs from what was last reported to the host."""
         while True:
             access, wanted = await namespace.access(), self.features[EVENT_MASK]
-            if wanted & pages.ANA_NOTICES and access != self._told_access:
-                self._tell(access)
+            if wanted & pages.ANA_NOTICES and access != self._reported_access:
+                self._report(access)
                 return NOTICE | ANA_CHANGED << 8 | Log.ANA << 16
-            if wanted & pages.NAMESPACE_NOTICES and namespace.export.size_bytes != self._told_bytes:
-                self._told_bytes = namespace.export.size_bytes
+            if wanted & pages.NAMESPACE_NOTICES and namespace.export.size_bytes != self._reported_bytes:
+                self._reported_bytes = namespace.export.size_bytes
                 return NOTICE | NAMESPACE_CHANGED << 8 | Log.CHANGED_NAMESPACES << 16
             await asyncio.sleep(POLL_S)
 
-    def _tell(self, access: int) -> None:
-        self._access_changes += access != self._told_access
-        self._told_access = access
+    def _report(self, access: int) -> None:
+        self._access_changes += access != self._reported_access
+        self._reported_access = access

@@ -1,4 +1,4 @@
-"""NVMe subsystems: their names, Connect, and the life of queues (NVMe over Fabrics 1.1, sections 3.3 and 5)."""
+"""NVMe subsystems: their names, Connect, and the lifecycle of queues (NVMe over Fabrics 1.1, sections 3.3 and 5)."""
 
 import asyncio
 import struct
@@ -102,7 +102,7 @@ async def _run(controller: Controller, queue: Queue) -> None:
     """Start each command of a queue. Raises TimeoutError if the host stops sending keep-alives."""
     execute = controller.namespace.execute if queue.id and controller.namespace else controller.execute
 
-    async def answer(command: Command) -> None:
+    async def respond(command: Command) -> None:
         try:
             async with queue.connection.reserved(min(command.size_bytes, TRANSFER_BYTES_MAX)):
                 queue.complete(command, await execute(await queue.with_data(command)))
@@ -116,8 +116,8 @@ async def _run(controller: Controller, queue: Queue) -> None:
         if len(queue.connection.requests) > 2 * QUEUE_ENTRIES:
             raise ProtocolViolation("more NVMe commands than the queue has entries")
         if controller.namespace is not None:
-            queue.connection.start(command.id, answer(command))
+            queue.connection.start(command.id, respond(command))
         elif command.lacks_data:
             queue.complete(command, status=Status.INVALID_FIELD)
         else:
-            await answer(command)  # anybody may discover, so only one answer is held at a time
+            await respond(command)  # anybody may discover, so only one response is held at a time

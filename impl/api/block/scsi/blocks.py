@@ -102,13 +102,15 @@ async def unmap(task: Task) -> None:
 async def get_lba_status(task: Task) -> bytes:
     """GET LBA STATUS."""
     start, _ = task.range_of(task.number(2, 10), 1)
-    end, room = min(start + STATUS_BYTES_MAX, task.disk.size_bytes), task.number(10, 14)
-    pieces = list(alternating(await task.disk.allocated(start, end), start, end))[: max((room - 8) // 16, 1)]
+    end, allocation_bytes = min(start + STATUS_BYTES_MAX, task.disk.size_bytes), task.number(10, 14)
+    pieces = list(alternating(await task.disk.allocated(start, end), start, end))[
+        : max((allocation_bytes - 8) // 16, 1)
+    ]
     descriptors = b"".join(
         struct.pack(">QIB3x", low // SECTOR_BYTES, (high - low) // SECTOR_BYTES, not is_mapped)
         for low, high, is_mapped in pieces
     )
-    return (struct.pack(">I4x", len(descriptors) + 4) + descriptors)[:room]
+    return (struct.pack(">I4x", len(descriptors) + 4) + descriptors)[:allocation_bytes]
 
 
 def _exactly(task: Task, size_bytes: int) -> bytes:

@@ -199,7 +199,7 @@ def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: 
 
 
 @pytest.mark.gate
-def test_a_stranger_cannot_pile_up_answers_of_nvme_discovery() -> None:
+def test_an_outsider_cannot_pile_up_answers_of_nvme_discovery() -> None:
     """Each command of 72 bytes asks for a MiB."""
     connections = list[Connection]()
 
@@ -223,20 +223,20 @@ def test_a_stranger_cannot_pile_up_answers_of_nvme_discovery() -> None:
     asyncio.run(check())
 
 
-def test_silent_strangers_displace_only_each_other() -> None:
+def test_silent_outsiders_displace_only_each_other() -> None:
     async def check() -> None:
         async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
             client.send((3).to_bytes(4) + option(1, b"v"))
             await client.take("!18xQ2x")
-            strangers = []
+            outsiders = []
             for source_ip in ("127.0.0.2", *["127.0.0.1"] * 2 * LOGINS_MAX):
-                strangers.append(await asyncio.open_connection("127.0.0.1", client.port, local_addr=(source_ip, 0)))
-                await strangers[-1][0].readexactly(18)
-            await until(lambda: sum(not reader.at_eof() for reader, _ in strangers) == 1 + LOGINS_PER_ADDRESS_MAX)
-            assert not strangers[0][0].at_eof()
+                outsiders.append(await asyncio.open_connection("127.0.0.1", client.port, local_addr=(source_ip, 0)))
+                await outsiders[-1][0].readexactly(18)
+            await until(lambda: sum(not reader.at_eof() for reader, _ in outsiders) == 1 + LOGINS_PER_ADDRESS_MAX)
+            assert not outsiders[0][0].at_eof()
             client.send(struct.pack("!IHHQQI", 0x25609513, 0, 3, 7, 0, 0))
             assert await client.take("!4xIQ") == (0, 7)
-            for _, writer in strangers:
+            for _, writer in outsiders:
                 writer.close()
 
     asyncio.run(check())

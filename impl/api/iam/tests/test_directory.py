@@ -20,7 +20,7 @@ ROOT = Identity("AKIAROOT", "ops", root=True)
 MIXED = (Identity("AKIAMIXED", "mixed"), Identity("AKIAMIXEDROOT", "mixed", root=True))
 
 
-def story(tell: Callable[[Iam], Awaitable[None]]) -> Callable[[], None]:
+def steps(tell: Callable[[Iam], Awaitable[None]]) -> Callable[[], None]:
     """Makes a test of a coroutine that takes a new node."""
 
     async def main() -> None:
@@ -29,7 +29,7 @@ def story(tell: Callable[[Iam], Awaitable[None]]) -> Callable[[], None]:
     return lambda: asyncio.run(main())
 
 
-@story
+@steps
 async def test_vended_credentials_may_do_exactly_what_both_their_parent_and_their_policy_allow(iam: Iam) -> None:
     user = await iam.user("ann", allow("s3:*", [f"{S3}lake/a/*", f"{S3}lake/b/*"]))
     policy = document(allow("s3:GetObject", [f"{S3}lake/b/*", f"{S3}lake/c/*"]))
@@ -40,7 +40,7 @@ async def test_vended_credentials_may_do_exactly_what_both_their_parent_and_thei
             assert not vended.root and not may(vended, "lake/b/k", "s3:PutObject")
 
 
-@story
+@steps
 async def test_a_session_expires_and_cannot_prolong_itself(iam: Iam) -> None:
     first = await iam.vended(OWNER, None, 900)
     second = await iam.vended(first, None, 9000)
@@ -52,7 +52,7 @@ async def test_a_session_expires_and_cannot_prolong_itself(iam: Iam) -> None:
             await iam.directory.refreshed(session)
 
 
-@story
+@steps
 async def test_the_keys_file_revokes_sessions_and_users_too(iam: Iam) -> None:
     user, session = await iam.user("ann", allow("*")), await iam.vended(OWNER, None)
     iam.directory.ring.replace(Credentials([Credential(OWNER, "another-secret")]))
@@ -64,13 +64,13 @@ async def test_the_keys_file_revokes_sessions_and_users_too(iam: Iam) -> None:
         await iam.directory.refreshed(user)
 
 
-@story
+@steps
 async def test_only_an_account_of_root_keys_can_grant_admin_rights(iam: Iam) -> None:
     for account in (ROOT, OWNER, MIXED[0]):
         assert may(await iam.user("ann", allow("*"), by=account), "", "admin:CreateTenant") == account.root
 
 
-@story
+@steps
 async def test_an_account_that_cannot_be_fetched_or_decoded_does_not_allow(iam: Iam) -> None:
     user, path = await iam.user("ann", allow("*")), store.START + account_id(OWNER.name)
     iam.node.failure = NoQuorum()
@@ -83,7 +83,7 @@ async def test_an_account_that_cannot_be_fetched_or_decoded_does_not_allow(iam: 
         await iam.directory.refreshed(user)
 
 
-@story
+@steps
 async def test_a_policy_that_cannot_be_parsed_or_found_does_not_allow(iam: Iam) -> None:
     user, accounts = await iam.user("ann", allow("*")), iam.directory.accounts
     ann = (await accounts.open(OWNER.name)).account.get(User, "ann")
@@ -96,7 +96,7 @@ async def test_a_policy_that_cannot_be_parsed_or_found_does_not_allow(iam: Iam) 
         assert not may(await iam.directory.refreshed(user), "b/k")
 
 
-@story
+@steps
 async def test_a_full_account_still_takes_revocations(iam: Iam) -> None:
     key = {"UserName": "ann", "AccessKeyId": (await iam.user("ann", allow("*"))).access_key_id}
     with pytest.MonkeyPatch.context() as patch:
@@ -107,7 +107,7 @@ async def test_a_full_account_still_takes_revocations(iam: Iam) -> None:
         await iam.call(OWNER, "DeleteAccessKey", **key)
 
 
-@story
+@steps
 async def test_the_right_to_manage_ones_own_keys_does_not_reach_those_of_others(iam: Iam) -> None:
     ann, bob = [await iam.user(name, allow("iam:*", "arn:aws:iam::*:user/${aws:username}")) for name in ("ann", "bob")]
     with pytest.raises(NoSuchEntity):
@@ -116,7 +116,7 @@ async def test_the_right_to_manage_ones_own_keys_does_not_reach_those_of_others(
         await iam.call(ann, "UpdateUser", UserName="ann", NewUserName="boss")
 
 
-@story
+@steps
 async def test_a_parameter_that_would_be_ignored_fails_the_call(iam: Iam) -> None:
     with pytest.raises(ValidationError, match="SerialNumber"):
         await iam.call(OWNER, "GetSessionToken", SerialNumber="an MFA device")

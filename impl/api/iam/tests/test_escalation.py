@@ -218,16 +218,16 @@ def _has_more(identity: Identity) -> bool:
 
 
 def escalation(kind: str, statements: list[Statement], depth: int) -> tuple[Move, ...]:
-    async def story() -> tuple[Move, ...]:
+    async def steps() -> tuple[Move, ...]:
         search = Search()
         await search.set_up()
         return await search.escalation(await search.attacker(kind, statements), CHANGES, depth)
 
-    return asyncio.run(story())
+    return asyncio.run(steps())
 
 
 def test_every_action_needs_the_permission_of_its_own_name() -> None:
-    async def story() -> None:
+    async def steps() -> None:
         search = Search()
         start = await search.set_up()
         for action in ACTIONS:
@@ -239,13 +239,13 @@ def test_every_action_needs_the_permission_of_its_own_name() -> None:
                 with pytest.raises(AccessDenied):
                     await search.call(attacker, action, **given)
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", [*GRANTING, *NARROWED])
 def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_its_purpose(kind: str) -> None:
-    async def story() -> None:
+    async def steps() -> None:
         search = Search()
         start = await search.set_up()
         for action in CHANGES:
@@ -256,7 +256,7 @@ def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_i
                 way = await search.escalation(attacker, actions, depth=3)
                 assert bool(way) == (is_allowed and action in GRANTING.get(kind, ())), (statements, way)
 
-    asyncio.run(story())
+    asyncio.run(steps())
 
 
 @pytest.mark.gate

@@ -61,7 +61,7 @@ async def sign_request(call: IcebergCall) -> Response:
 
 @operation("POST", TABLE + "/plan")
 async def plan_table_scan(call: IcebergCall) -> Response:
-    """All files that a scan must read, in this one answer."""
+    """All files that a scan must read, in this one response."""
     files, location = await visible(await call.resource())
     job = partial(jobs.plan_scan, location, call.body(Json), call.request.request_id)
     return json_response(200, msgspec.Raw(await call.catalog.run(job, JobFiles(files.at(location), files))))
@@ -84,7 +84,7 @@ async def report_metrics(call: IcebergCall) -> Response:
 
 
 async def loaded(call: IcebergCall, resource: Resource, files: Files, version: MetadataFile) -> Response:
-    """The answer with a table or view, and the access to its files that the client asks for."""
+    """The response with a table or view, and the access to its files that the client asks for."""
     wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
     if "vended-credentials" in wanted:
         config = await delegation.vended(resource, files)
@@ -105,6 +105,6 @@ def _delegation(call: IcebergCall) -> str:
 
 
 def _etag(call: IcebergCall, location: str) -> str:
-    """It changes before the credentials in an answer expire."""
+    """It changes before the credentials in a response expire."""
     period = call.catalog.clock.now_ms() // (delegation.LIFETIME_S * 1000 // 2) if _delegation(call) else 0
     return f'"{digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'

@@ -178,7 +178,7 @@ async def drop(call: IcebergCall) -> Response:
 
 
 def _check_home(file: str, location: str) -> None:
-    """Whoever wrote a metadata file chose its `location`, which the server would then lend, share and purge."""
+    """The writer of a metadata file chose its `location`, which the server would then lend, share and purge."""
     if file.rpartition("/")[0] != f"{location}/metadata":
         raise CatalogError(f"{file} claims the location {location}; if that is right, copy it to {location}/metadata/")
 

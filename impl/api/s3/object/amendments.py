@@ -21,7 +21,7 @@ from impl.model import Attributes, with_attribute
 from impl.protocol.change import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
 from impl.s3_errors import InvalidArgument, InvalidObjectState, InvalidRequest
-from impl.services.objects.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, no_room_for_metadata
+from impl.services.objects.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, why_metadata_full
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.lifecycle import end_of_days
 
@@ -91,7 +91,7 @@ async def restore(call: S3Call) -> Response:
 
 
 async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
-    """Change a version's attributes. Returns its answer headers. Raises Overloaded after too many conflicts.
+    """Change a version's attributes. Returns its response headers. Raises Overloaded after too many conflicts.
 
     All attempts share one write id, so at most one takes effect, even if the client retries.
     """
@@ -122,8 +122,8 @@ async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], A
 async def _check_free_space(call: S3Call, old: Attributes, new: Attributes) -> None:
     """Raises InvalidRequest. The other versions are read only if this one grows beyond its share."""
     is_beyond = metadata_bytes(new) > max(metadata_bytes(old), METADATA_BYTES_MAX // VERSIONS_MAX)
-    if is_beyond and (fault := no_room_for_metadata(await call.head(call.path))):
-        raise InvalidRequest(fault)
+    if is_beyond and (problem := why_metadata_full(await call.head(call.path))):
+        raise InvalidRequest(problem)
 
 
 def _may_withdraw_access(bucket: Bucket, old: Attributes, new: Attributes) -> bool:

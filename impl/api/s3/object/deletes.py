@@ -1,6 +1,6 @@
 """DeleteObject and DeleteObjects, with their conditions ("How to perform conditional deletes", Amazon S3 User Guide).
 
-If-Match requires an object: if there is none, the answer is NoSuchKey. The other two conditions, which AWS has for
+If-Match requires an object: if there is none, the response is NoSuchKey. The other two conditions, which AWS has for
 directory buckets only, exclude other objects: if there is none, they hold. All apply to the current version.
 """
 
@@ -28,7 +28,7 @@ from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, Opera
 from impl.services.objects.versions import delete_current
 from impl.services.rules.bucket import object_path
 
-AT_ONCE_MAX: Final = 16
+CONCURRENCY: Final = 16
 TRIES_MAX: Final = 16
 """How often a condition is checked again after a conflict with another write."""
 _SIZE: Final = "x-amz-if-match-size"
@@ -47,10 +47,10 @@ async def one(call: S3Call) -> Response:
 
 
 async def many(call: S3Call) -> Response:
-    """DeleteObjects: one answer, with a separate outcome for each key."""
+    """DeleteObjects: one response, with a separate outcome for each key."""
     batch = await call.read(Delete)
     await call.recheck_bucket()
-    room = asyncio.Semaphore(AT_ONCE_MAX)
+    slots = asyncio.Semaphore(CONCURRENCY)
     batch_id = call.write_id(batch.objects)
     refusals = [await _refusal(call, target) for target in batch.objects]
 
@@ -59,7 +59,7 @@ async def many(call: S3Call) -> Response:
             return refusal
         # by position, as several targets may name the same key
         write_id = None if batch_id is None else f"{batch_id} {place}"
-        async with room:
+        async with slots:
             try:
                 return await _delete_member(call, target, write_id)
             except Exception as error:  # the others have their own outcomes, and may be deleted already
@@ -114,7 +114,7 @@ async def _write(call: S3Call, key: str, version: int | None, condition: Conditi
         return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
     written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
     if written.marker and written.outcome != "refused":
-        await call.buckets.guard.settle(bucket, path, written, call.request.request_id)
+        await call.buckets.guard.revalidate(bucket, path, written, call.request.request_id)
     return written
 
 

@@ -27,7 +27,7 @@ from impl.model import Head, Version
 from impl.request_scope import reserve
 from impl.s3_errors import InvalidArgument
 from impl.services.objects.uploads import start_of
-from impl.services.objects.versions import metadata_bytes, spelled
+from impl.services.objects.versions import metadata_bytes, version_text
 from impl.services.rules.bucket import object_path
 from impl.summary import Summary
 
@@ -204,11 +204,11 @@ def _uploads(call: S3Call) -> listing.PageSource[Uploads]:
 
 def _newest_first(head: Head) -> Versions:
     kept = head.versions[::-1]
-    return [(spelled(version.id), (version, version is kept[0])) for version in kept]
+    return [(version_text(version.id), (version, version is kept[0])) for version in kept]
 
 
 def _version_entry(key: str, version: Version, is_latest: bool, owner: Owner) -> VersionEntry | DeleteMarkerEntry:
-    named = key, spelled(version.id), is_latest, version.updated_at_ms
+    named = key, version_text(version.id), is_latest, version.updated_at_ms
     if version.marker:
         return DeleteMarkerEntry(*named, owner)
     storage_class, algorithm, checksum_type = metadata.as_listed(version.attributes)

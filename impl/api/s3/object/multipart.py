@@ -55,7 +55,7 @@ OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _OWNER: Final = "upload-owner"
 _UPLOAD_ONLY: Final = (_OWNER, policy_parameters.UPLOAD_ATTRIBUTE)
 """The attributes of an upload that its object does not get."""
-_ANSWERED: Final = " answered "
+_CHECKSUM_FOLLOWS: Final = " checksum "
 _BEGUN: Final = "x-amz-if-match-initiated-time"
 
 
@@ -168,7 +168,7 @@ async def _copied(call: S3Call, algorithm: Algorithm | None) -> CheckedBody:
 
 
 async def complete(call: S3Call) -> Response:
-    """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
+    """CompleteMultipartUpload. A retry after a lost response gets the same response."""
     # checksum headers describe the object, not this document
     listed = (await call.read(CompleteMultipartUpload, is_described=False)).parts
     await call.recheck_bucket()
@@ -210,7 +210,7 @@ async def complete(call: S3Call) -> Response:
         versioned=call.found.is_versioned,
     )
     refuse(call.key, condition, written)
-    await call.buckets.guard.settle(call.found, call.path, written, call.request.request_id)
+    await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
     with once_written("complete, but the upload is not gone yet"):
         await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
     call.backend.upload_meter.durations.add(max(0, call.buckets.clock.now_ms() - upload.updated_at_ms) / 1000)
@@ -228,13 +228,13 @@ async def _is_over(call: S3Call) -> bool:
 async def _completed_before(call: S3Call, write_id: str) -> Response:
     head = await call.head(call.path)
     for applied in head.recent if head is not None else ():
-        known, _, answered = applied.write_id.partition(_ANSWERED)
+        known, _, suffix = applied.write_id.partition(_CHECKSUM_FOLLOWS)
         if known == write_id and head is not None:
             await call.node.await_archive(call.path, head)
-            await call.buckets.guard.settle(call.found, call.path, applied, call.request.request_id)
+            await call.buckets.guard.revalidate(call.found, call.path, applied, call.request.request_id)
             made = head.at(applied.version)
             kept = made.attributes if made is not None and made.etag == applied.etag else ()
-            return _completed(call, applied, _checksum_in(answered), kept)
+            return _completed(call, applied, _checksum_in(suffix), kept)
     raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
 
@@ -309,14 +309,16 @@ async def _upload(call: S3Call) -> Head:
 
 
 def _with_checksum(write_id: str, checksum: Checksum | None) -> str:
-    """A completion's write id, with the checksum that a retry's answer needs: the head may hold a later version."""
-    return write_id if checksum is None else f"{write_id}{_ANSWERED}{' '.join(msgspec.structs.astuple(checksum))}"
+    """A completion's write id, with the checksum that a retry's response needs: the head may hold a later version."""
+    return (
+        write_id if checksum is None else f"{write_id}{_CHECKSUM_FOLLOWS}{' '.join(msgspec.structs.astuple(checksum))}"
+    )
 
 
-def _checksum_in(answered: str) -> Checksum | None:
-    if not answered:
+def _checksum_in(suffix: str) -> Checksum | None:
+    if not suffix:
         return None
-    algorithm, value, checksum_type = answered.split(" ")
+    algorithm, value, checksum_type = suffix.split(" ")
     return Checksum(Algorithm(algorithm), value, ChecksumType(checksum_type))
 
 

@@ -89,7 +89,7 @@ def revealed(head: Head, key: DataKey | None) -> Head:
 
 
 def encryption_headers(call: S3Call, key: DataKey | None) -> HeaderPairs:
-    """What an answer says about the encryption of the object with this key."""
+    """What a response says about the encryption of the object with this key."""
     return () if key is None else sse.response_headers(key.envelope.method, call.headers)
 
 

@@ -117,7 +117,7 @@ async def write(
         versioned=call.found.is_versioned,
     )
     refuse(call.key, condition, written)
-    await call.buckets.guard.settle(call.found, call.path, written, call.request.request_id)
+    await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
     call.request.written = written
     return written
 

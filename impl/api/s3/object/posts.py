@@ -28,10 +28,10 @@ async def post(call: S3Call) -> Response:
     attributes = (*attributes, *metadata.of_checksum(body.checksum))
     written = await objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
     about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
-    return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
+    return _response(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
-def _answer(call: S3Call, etag: str, about: HeaderPairs) -> Response:
+def _response(call: S3Call, etag: str, about: HeaderPairs) -> Response:
     assert call.form is not None
     fields = call.form.form.fields
     quoted = ("ETag", f'"{etag}"')

@@ -26,7 +26,7 @@ _STRING: Final = 7
 
 
 async def select(call: S3Call) -> Response:
-    """The answer begins when the query has ended, so every error has its own status."""
+    """The response begins when the query has ended, so every error has its own status."""
     head = await objects.requested_version(call)  # first: its ACL may deny the request
     request = await call.read(SelectObjectContentRequest)
     for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
@@ -44,8 +44,8 @@ async def select(call: S3Call) -> Response:
 
 
 def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes) -> Iterator[bytes]:
-    if ending.fault:
-        raise InvalidQuery(ending.fault)
+    if ending.error:
+        raise InvalidQuery(ending.error)
     start = 0
     while start < len(records):  # cut after a line if there is one, as clients decode each event by itself
         end = records.rfind(b"\n", start, start + EVENT_BYTES) + 1 or start + EVENT_BYTES

@@ -55,13 +55,13 @@ class S3Rig:
 
 
 def run(
-    story: Callable[[S3Rig], Awaitable[None]], node: NodeDouble | None = None, rules: RuleSettings | None = None
+    steps: Callable[[S3Rig], Awaitable[None]], node: NodeDouble | None = None, rules: RuleSettings | None = None
 ) -> None:
     """Run a test scenario on a fresh node with one bucket."""
 
     async def main() -> None:
-        face = S3Rig(node, rules)
-        assert (await face.request("PUT", BUCKET)).status == 200
-        await story(face)
+        rig = S3Rig(node, rules)
+        assert (await rig.request("PUT", BUCKET)).status == 200
+        await steps(rig)
 
     asyncio.run(main())

@@ -130,7 +130,7 @@ async def put(node: Registers, guard: BucketGuard, key: str, token: str, version
     bucket = registers.of_head(NAME, head)
     path = f"{NAME}/{key}"
     written: Any = await node.write(path, Stored(b"", (), 0, token), condition=NO_CONDITION, versioned=versioned)
-    await guard.settle(bucket, path, written, token)
+    await guard.revalidate(bucket, path, written, token)
     return path, written.version
 
 

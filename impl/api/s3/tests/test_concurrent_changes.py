@@ -23,7 +23,7 @@ class Slow(NodeDouble):
 
 @pytest.mark.parametrize("path", [BUCKET, f"{BUCKET}/k"])
 def test_changes_at_the_same_time_are_all_made(path: str) -> None:
-    async def story(first: S3Rig) -> None:
+    async def steps(first: S3Rig) -> None:
         await first.request("PUT", f"{BUCKET}/k", body=b"x")
         nodes = (first, S3Rig(first.node), S3Rig(first.node))
 
@@ -38,4 +38,4 @@ def test_changes_at_the_same_time_are_all_made(path: str) -> None:
         register = f"/b/{path[1:]}" if path == BUCKET else path[1:]
         assert first.node.heads[register].generation == AT_ONCE + 1
 
-    run(story, Slow())
+    run(steps, Slow())

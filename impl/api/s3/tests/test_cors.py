@@ -56,7 +56,7 @@ def test_a_preflight_is_answered_by_the_first_rule_that_lets_it(
     assert response.get("access-control-expose-headers", "") == ", ".join(rule.expose_headers)
     assert response.get("access-control-allow-headers", "") == ", ".join(name.lower() for name in names)
     assert response["access-control-allow-origin"] in (origin, "*")
-    # browsers refuse an answer with both
+    # browsers refuse a response with both
     assert (response["access-control-allow-origin"] == "*") != ("access-control-allow-credentials" in response)
 
 

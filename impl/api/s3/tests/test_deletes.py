@@ -28,7 +28,7 @@ def expected(found: str, etag: str | None, size_bytes: int | None, modified_at_s
     return None if holds else "PreconditionFailed"
 
 
-async def delete_one(face: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
+async def delete_one(rig: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
     headers = {"amz-sdk-invocation-id": "one"}
     if etag is not None:
         headers["if-match"] = etag if etag == "*" else f'"{etag}"'
@@ -36,15 +36,15 @@ async def delete_one(face: S3Rig, etag: str | None, size_bytes: int | None, modi
         headers["x-amz-if-match-size"] = str(size_bytes)
     if modified_at_s is not None:
         headers["x-amz-if-match-last-modified-time"] = formatdate(modified_at_s, usegmt=True)
-    return await face.request("DELETE", KEY, headers=headers)
+    return await rig.request("DELETE", KEY, headers=headers)
 
 
-async def delete_in_a_batch(face: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
+async def delete_in_a_batch(rig: S3Rig, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> Reply:
     members = {"Key": "k", "ETag": etag, "Size": size_bytes}
     members["LastModifiedTime"] = None if modified_at_s is None else formatdate(modified_at_s, usegmt=True)
     elements = "".join(f"<{name}>{value}</{name}>" for name, value in members.items() if value is not None)
     document = f"<Delete><Object>{elements}</Object><Object><Key>other</Key></Object></Delete>".encode()
-    response = await face.request("POST", BUCKET, "delete", document, {"amz-sdk-invocation-id": "many"})
+    response = await rig.request("POST", BUCKET, "delete", document, {"amz-sdk-invocation-id": "many"})
     assert response.status == 200 and b"<Deleted><Key>other</Key>" in response.body
     return response
 
@@ -53,25 +53,25 @@ async def delete_in_a_batch(face: S3Rig, etag: str | None, size_bytes: int | Non
 @pytest.mark.parametrize("versioned", [False, True], ids=["plain", "versioned"])
 @pytest.mark.parametrize("delete", [delete_one, delete_in_a_batch])
 def test_a_delete_is_done_if_and_only_if_all_its_conditions_hold(delete: Delete, versioned: bool, found: str) -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         if versioned:
-            await face.request("PUT", BUCKET, "versioning", VERSIONING)
+            await rig.request("PUT", BUCKET, "versioning", VERSIONING)
         for conditions in CONDITIONS:
-            face.node.heads.pop("the-bucket/k", None)
+            rig.node.heads.pop("the-bucket/k", None)
             if found != "never written":
-                await face.request("PUT", KEY, body=b"body")
+                await rig.request("PUT", KEY, body=b"body")
             if found == "deleted":
-                await face.request("DELETE", KEY)
-            response = await delete(face, *conditions)
+                await rig.request("DELETE", KEY)
+            response = await delete(rig, *conditions)
             wrong = expected(found, *conditions)
             assert (response.text("Code") if response.body else None) == wrong, conditions
-            head = face.node.heads.get("the-bucket/k")
+            head = rig.node.heads.get("the-bucket/k")
             assert (head is None or head.deleted) == (found != "object" or wrong is None), conditions
-            if wrong is None:  # a retry after a lost answer
-                assert (await delete(face, *conditions)).status == response.status
-                assert face.node.heads.get("the-bucket/k") == head
+            if wrong is None:  # a retry after a lost response
+                assert (await delete(rig, *conditions)).status == response.status
+                assert rig.node.heads.get("the-bucket/k") == head
 
-    run(story)
+    run(steps)
 
 
 class Breaks(NodeDouble):
@@ -96,25 +96,25 @@ def test_each_member_of_a_batch_has_its_own_outcome() -> None:
     document = "".join(f"<Object><Key>{key}</Key></Object>" for key in members)
     document = document.replace("<Key>absent</Key>", "<Key>absent</Key><ETag>e</ETag>")
 
-    async def story(face: S3Rig) -> None:
-        response = await face.request("POST", BUCKET, "delete", f"<Delete>{document}</Delete>".encode())
+    async def steps(rig: S3Rig) -> None:
+        response = await rig.request("POST", BUCKET, "delete", f"<Delete>{document}</Delete>".encode())
         assert response.status == 200
         for key, code in members.items():
             entry = f"<Error><Key>{key}</Key><Code>{code}</Code>" if code else f"<Deleted><Key>{key}</Key>"
             assert entry.encode() in response.body
 
-    run(story, Breaks())
+    run(steps, Breaks())
 
 
 @pytest.mark.parametrize("name", ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"])
 def test_a_delete_of_a_version_takes_no_condition(name: str) -> None:
-    async def story(face: S3Rig) -> None:
-        await face.request("PUT", KEY, body=b"body")
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("PUT", KEY, body=b"body")
         value = formatdate(0, usegmt=True) if name.endswith("time") else "1"
-        assert (await face.request("DELETE", KEY, "versionId=null", headers={name: value})).error == "NotImplemented"
-        assert not face.node.heads["the-bucket/k"].deleted
+        assert (await rig.request("DELETE", KEY, "versionId=null", headers={name: value})).error == "NotImplemented"
+        assert not rig.node.heads["the-bucket/k"].deleted
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_a_delete_of_a_version_takes_no_condition(name: str) -> None:
     [("x-amz-if-match-size", "-1"), ("x-amz-if-match-last-modified-time", "soon"), ("if-none-match", "*")],
 )
 def test_a_condition_that_cannot_be_kept_is_refused(name: str, value: str) -> None:
-    async def story(face: S3Rig) -> None:
-        assert (await face.request("DELETE", KEY, headers={name: value})).status in (400, 501)
+    async def steps(rig: S3Rig) -> None:
+        assert (await rig.request("DELETE", KEY, headers={name: value})).status in (400, 501)
 
-    run(story)
+    run(steps)

@@ -16,14 +16,14 @@ KEY = f"{BUCKET}/k"
 
 
 class Mortal(NodeDouble):
-    """Dies at its `lives`-th change from now on: that one and all later calls never end."""
+    """Dies at its `changes_left`-th change from now on: that one and all later calls never end."""
 
-    lives: int | None = None
+    changes_left: int | None = None
 
     async def delete(self, path: str, **named: object) -> Written:
-        if self.lives is not None:
-            self.lives -= 1
-            if self.lives < 0:
+        if self.changes_left is not None:
+            self.changes_left -= 1
+            if self.changes_left < 0:
                 await asyncio.get_running_loop().create_future()
         return await super().delete(path, **named)  # type: ignore[arg-type]
 
@@ -54,97 +54,97 @@ class Listed(NodeDouble):
         return await super().list(prefix, limit, after, include_deleted, with_older)
 
 
-def left(face: S3Rig) -> list[str]:
+def left(rig: S3Rig) -> list[str]:
     """The registers of uploads and parts that still exist."""
     starts = (f"{SYSTEM_START}u/", f"{SYSTEM_START}p/")
-    return [path for path, head in face.node.heads.items() if path.startswith(starts) and not head.deleted]
+    return [path for path, head in rig.node.heads.items() if path.startswith(starts) and not head.deleted]
 
 
-async def begin(face: S3Rig) -> str:
-    return f"uploadId={(await face.request('POST', KEY, 'uploads')).text('UploadId')}"
+async def begin(rig: S3Rig) -> str:
+    return f"uploadId={(await rig.request('POST', KEY, 'uploads')).text('UploadId')}"
 
 
 @pytest.mark.parametrize("end", ["abort", "complete", "delete the bucket"])
 def test_a_part_whose_upload_ended_while_it_arrived_is_refused_and_forgotten(end: str) -> None:
     node = Slow()
 
-    async def story(face: S3Rig) -> None:
-        query = await begin(face)
-        etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
+    async def steps(rig: S3Rig) -> None:
+        query = await begin(rig)
+        etag = (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
 
         async def meanwhile() -> None:
             if end == "complete":
                 part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
                 document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
-                assert (await face.request("POST", KEY, query, document)).status == 200
+                assert (await rig.request("POST", KEY, query, document)).status == 200
             else:
                 path, parameters = (KEY, query) if end == "abort" else (BUCKET, "")
-                assert (await face.request("DELETE", path, parameters)).status == 204
+                assert (await rig.request("DELETE", path, parameters)).status == 204
 
         node.meanwhile = meanwhile
-        late = await face.request("PUT", KEY, f"partNumber=2&{query}", b"late")
+        late = await rig.request("PUT", KEY, f"partNumber=2&{query}", b"late")
         assert (late.status, late.error) == (404, "NoSuchUpload")
-        assert left(face) == []
+        assert left(rig) == []
 
-    run(story, node)
+    run(steps, node)
 
 
 def test_a_buckets_uploads_and_their_parts_go_with_it() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for number in (1, 2):
-            assert (await face.request("PUT", KEY, f"partNumber={number}&{await begin(face)}", b"x")).status == 200
-        assert len(left(face)) == 4
-        assert (await face.request("DELETE", BUCKET)).status == 204
-        assert left(face) == []
+            assert (await rig.request("PUT", KEY, f"partNumber={number}&{await begin(rig)}", b"x")).status == 200
+        assert len(left(rig)) == 4
+        assert (await rig.request("DELETE", BUCKET)).status == 204
+        assert left(rig) == []
 
-    run(story)
+    run(steps)
 
 
 COMPLETE = "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>"
 
 
-async def end_somehow(face: S3Rig, end: str, query: str, etag: str) -> None:
+async def end_somehow(rig: S3Rig, end: str, query: str, etag: str) -> None:
     if end == "complete":
-        await face.request("POST", KEY, query, COMPLETE.format(etag).encode())
+        await rig.request("POST", KEY, query, COMPLETE.format(etag).encode())
     else:
-        await face.request("DELETE", *((KEY, query) if end == "abort" else (BUCKET,)))
+        await rig.request("DELETE", *((KEY, query) if end == "abort" else (BUCKET,)))
 
 
-@pytest.mark.parametrize("lives", range(5))
+@pytest.mark.parametrize("changes_left", range(5))
 @pytest.mark.parametrize("end", ["abort", "complete", "delete the bucket"])
 def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_client_retries(
-    end: str, lives: int
+    end: str, changes_left: int
 ) -> None:
     """The node dies before the upload is deleted, between that and its parts, in the midst of them, or not at all."""
     node = Mortal()
 
-    async def story(face: S3Rig) -> None:
-        query = await begin(face)
+    async def steps(rig: S3Rig) -> None:
+        query = await begin(rig)
         for number in (1, 2, 3):
-            etag = (await face.request("PUT", KEY, f"partNumber={number}&{query}", b"x")).headers["etag"]
-        node.lives = lives
-        ending = asyncio.ensure_future(end_somehow(face, end, query, etag))
-        await until(lambda: ending.done() or (node.lives or 0) < 0)
+            etag = (await rig.request("PUT", KEY, f"partNumber={number}&{query}", b"x")).headers["etag"]
+        node.changes_left = changes_left
+        ending = asyncio.ensure_future(end_somehow(rig, end, query, etag))
+        await until(lambda: ending.done() or (node.changes_left or 0) < 0)
         ending.cancel()
-        node.lives = None
+        node.changes_left = None
         is_over = any(
             head.deleted for path, head in node.heads.items() if path.startswith((f"{SYSTEM_START}u/", "/b/"))
         )
-        there = left(face)
-        await face.services.buckets.uploads.end_leftovers()
-        assert left(face) == ([] if is_over else there)
+        there = left(rig)
+        await rig.services.buckets.uploads.end_leftovers()
+        assert left(rig) == ([] if is_over else there)
 
-    run(story, node)
+    run(steps, node)
 
 
 def test_an_upload_that_goes_on_is_left_alone() -> None:
-    async def story(face: S3Rig) -> None:
-        query = await begin(face)
-        etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
-        await face.services.buckets.uploads.end_leftovers()
-        assert (await face.request("POST", KEY, query, COMPLETE.format(etag).encode())).status == 200
+    async def steps(rig: S3Rig) -> None:
+        query = await begin(rig)
+        etag = (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
+        await rig.services.buckets.uploads.end_leftovers()
+        assert (await rig.request("POST", KEY, query, COMPLETE.format(etag).encode())).status == 200
 
-    run(story)
+    run(steps)
 
 
 def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_goes_on(
@@ -153,37 +153,37 @@ def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_g
     monkeypatch.setattr(upload_registers, "_PAGE", 1)
     node = Listed()
 
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for _ in range(2):
-            await begin(face)
-        old = left(face)
+            await begin(rig)
+        old = left(rig)
         uploads = {path: node.heads[path] for path in old}
-        assert (await face.request("DELETE", BUCKET)).status == 204
+        assert (await rig.request("DELETE", BUCKET)).status == 204
         node.heads.update(uploads)  # as if the node had died before it deleted them
         query = ""
 
         async def before(prefix: str, after: str | None) -> None:
             nonlocal query
             if prefix == UPLOADS_START and after is not None and not query:
-                assert (await face.request("PUT", BUCKET)).status == 200
-                query = await begin(face)
+                assert (await rig.request("PUT", BUCKET)).status == 200
+                query = await begin(rig)
 
         node.before = before
-        await face.services.buckets.uploads.end_leftovers()
+        await rig.services.buckets.uploads.end_leftovers()
         node.before = None
-        assert (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).status == 200
-        assert not set(old) & set(left(face))
+        assert (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).status == 200
+        assert not set(old) & set(left(rig))
 
-    run(story, node)
+    run(steps, node)
 
 
 def test_a_retry_of_a_complete_succeeds_though_the_first_attempt_ends_while_it_lists_the_parts() -> None:
     node = Listed()
 
-    async def story(face: S3Rig) -> None:
-        query = await begin(face)
-        etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
-        complete = partial(face.request, "POST", KEY, query, COMPLETE.format(etag).encode())
+    async def steps(rig: S3Rig) -> None:
+        query = await begin(rig)
+        etag = (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
+        complete = partial(rig.request, "POST", KEY, query, COMPLETE.format(etag).encode())
 
         async def before(prefix: str, after: str | None) -> None:
             node.before = None
@@ -192,4 +192,4 @@ def test_a_retry_of_a_complete_succeeds_though_the_first_attempt_ends_while_it_l
         node.before = before
         assert (await complete()).status == 200
 
-    run(story, node)
+    run(steps, node)

@@ -14,34 +14,34 @@ KEY = f"{BUCKET}/k"
 
 
 def test_an_upload_is_aborted_only_if_it_was_begun_when_the_client_thinks() -> None:
-    async def story(face: S3Rig) -> None:
-        upload = (await face.request("POST", KEY, "uploads")).text("UploadId")
+    async def steps(rig: S3Rig) -> None:
+        upload = (await rig.request("POST", KEY, "uploads")).text("UploadId")
         query = f"uploadId={upload}"
 
         async def abort(at_ms: int) -> int:
             headers = {"x-amz-if-match-initiated-time": formatdate(at_ms // 1000, usegmt=True)}
-            return (await face.request("DELETE", KEY, query, headers=headers)).status
+            return (await rig.request("DELETE", KEY, query, headers=headers)).status
 
         assert await abort(NOW_MS + 1000) == 412
-        assert (await face.request("GET", KEY, query)).status == 200
+        assert (await rig.request("GET", KEY, query)).status == 200
         assert await abort(NOW_MS) == 204
-        assert (await face.request("GET", KEY, query)).error == "NoSuchUpload"
+        assert (await rig.request("GET", KEY, query)).error == "NoSuchUpload"
         assert await abort(NOW_MS) == 204
-        assert (await face.request("DELETE", KEY, query)).error == "NoSuchUpload"
+        assert (await rig.request("DELETE", KEY, query)).error == "NoSuchUpload"
 
-    run(story)
+    run(steps)
 
 
 def test_a_copy_has_the_requested_checksum() -> None:
-    async def story(face: S3Rig) -> None:
-        await face.request("PUT", KEY, body=b"123456789")
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("PUT", KEY, body=b"123456789")
         headers = {"x-amz-copy-source": "the-bucket/k", "x-amz-checksum-algorithm": "CRC32"}
-        copied = await face.request("PUT", f"{BUCKET}/copy", headers=headers)
+        copied = await rig.request("PUT", f"{BUCKET}/copy", headers=headers)
         assert copied.text("ChecksumCRC32") == "y/Q5Jg=="
-        read = await face.request("GET", f"{BUCKET}/copy", headers={"x-amz-checksum-mode": "ENABLED"})
+        read = await rig.request("GET", f"{BUCKET}/copy", headers={"x-amz-checksum-mode": "ENABLED"})
         assert read.headers["x-amz-checksum-crc32"] == "y/Q5Jg=="
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("copied", ["native", "copy"])
@@ -49,37 +49,37 @@ def test_a_copy_has_the_requested_checksum() -> None:
 def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied: str) -> None:
     """Neither the native API nor an import from an archive makes one."""
 
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         stored = Stored(bytes(size_bytes), (), size_bytes, "an-etag")
         if size_bytes > INLINE_BODY_BYTES_MAX:
             stored = Stored(None, (PartRef("0" * 64, size_bytes),), size_bytes, "an-etag")
-        await face.node.write("the-bucket/native", stored, condition=NO_CONDITION, write_id=None, content_type="")
+        await rig.node.write("the-bucket/native", stored, condition=NO_CONDITION, write_id=None, content_type="")
         headers = {"x-amz-copy-source": f"{BUCKET}/native", "x-amz-metadata-directive": "REPLACE"}
-        response = await face.request("PUT", f"{BUCKET}/{copied}", headers=headers)
+        response = await rig.request("PUT", f"{BUCKET}/{copied}", headers=headers)
         made = checksum_of(Algorithm.CRC64NVME, bytes(size_bytes)).value
         assert (response.text("ChecksumCRC64NVME"), response.text("ChecksumType")) == (made, "FULL_OBJECT")
-        read = await face.request("HEAD", f"{BUCKET}/{copied}", headers={"x-amz-checksum-mode": "ENABLED"})
+        read = await rig.request("HEAD", f"{BUCKET}/{copied}", headers={"x-amz-checksum-mode": "ENABLED"})
         assert read.headers["x-amz-checksum-crc64nvme"] == made
 
-    run(story)
+    run(steps)
 
 
 def test_a_copy_has_storage_class_and_redirect_from_its_own_request() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         sent = {"x-amz-storage-class": "STANDARD_IA", "x-amz-website-redirect-location": "/a", "x-amz-meta-m": "1"}
-        await face.request("PUT", KEY, body=b"x", headers=sent)
+        await rig.request("PUT", KEY, body=b"x", headers=sent)
         source = {"x-amz-copy-source": "the-bucket/k"}
         for requested in ({}, {"x-amz-website-redirect-location": "/b"}, {"x-amz-storage-class": "GLACIER_IR"}):
-            assert (await face.request("PUT", f"{BUCKET}/copy", headers=source | requested)).status == 200
-            headers = (await face.request("HEAD", f"{BUCKET}/copy")).headers
+            assert (await rig.request("PUT", f"{BUCKET}/copy", headers=source | requested)).status == 200
+            headers = (await rig.request("HEAD", f"{BUCKET}/copy")).headers
             assert {name: headers[name] for name in sent if name in headers} == {"x-amz-meta-m": "1"} | requested
 
-    run(story)
+    run(steps)
 
 
 def test_buckets_of_another_region_are_none() -> None:
-    async def story(face: S3Rig) -> None:
-        assert (await face.request("GET", "/", "bucket-region=us-east-1")).text("Name") == "the-bucket"
-        assert (await face.request("GET", "/", "bucket-region=eu-west-1")).text("Name") is None
+    async def steps(rig: S3Rig) -> None:
+        assert (await rig.request("GET", "/", "bucket-region=us-east-1")).text("Name") == "the-bucket"
+        assert (await rig.request("GET", "/", "bucket-region=eu-west-1")).text("Name") is None
 
-    run(story)
+    run(steps)

@@ -19,36 +19,36 @@ DAILY = {"Expiration": {"Days": 1}}
 A, B = {"Key": "a", "Value": "1 +"}, {"Key": "b", "Value": ""}
 
 
-async def configure(face: S3Rig, *rules: dict[str, Any]) -> str | None:
+async def configure(rig: S3Rig, *rules: dict[str, Any]) -> str | None:
     document = {"Rules": [{"Status": "Enabled", **rule} for rule in rules]}
     body = serialised("PutBucketLifecycleConfiguration", Bucket="b", LifecycleConfiguration=document)
-    return (await face.request("PUT", BUCKET, "lifecycle", body)).error
+    return (await rig.request("PUT", BUCKET, "lifecycle", body)).error
 
 
-async def keep_versions(face: S3Rig) -> None:
+async def keep_versions(rig: S3Rig) -> None:
     body = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-    await face.request("PUT", BUCKET, "versioning", body)
+    await rig.request("PUT", BUCKET, "versioning", body)
 
 
-async def left_on(face: S3Rig, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
+async def left_on(rig: S3Rig, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
     """The versions of each key after a pass at the beginning of this day."""
-    face.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
-    await lifecycle.Lifecycle(face.services.buckets).run_pass()
-    heads = face.node.heads.items()
+    rig.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
+    await lifecycle.Lifecycle(rig.services.buckets).run_pass()
+    heads = rig.node.heads.items()
     return {path.split("/")[1]: head.version_ids for path, head in heads if path[0] != "/" and head.versions}
 
 
 @pytest.mark.parametrize("when", [{"Days": 2}, {"Date": "2023-11-17T00:00:00Z"}], ids=str)
 def test_an_object_expires_at_the_midnight_that_its_header_names(when: dict[str, Any]) -> None:
-    async def story(face: S3Rig) -> None:
-        await configure(face, {"Expiration": {"Days": 9}}, {"ID": "the first", "Expiration": when})
+    async def steps(rig: S3Rig) -> None:
+        await configure(rig, {"Expiration": {"Days": 9}}, {"ID": "the first", "Expiration": when})
         for method in ("PUT", "HEAD"):
-            header = (await face.request(method, f"{BUCKET}/k")).headers["x-amz-expiration"]
+            header = (await rig.request(method, f"{BUCKET}/k")).headers["x-amz-expiration"]
             assert header == 'expiry-date="Fri, 17 Nov 2023 00:00:00 GMT", rule-id="the%20first"'
-        assert await left_on(face, 3, early_ms=1) == {"k": (0,)}
-        assert await left_on(face, 3) == {}
+        assert await left_on(rig, 3, early_ms=1) == {"k": (0,)}
+        assert await left_on(rig, 3) == {}
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize(
@@ -66,54 +66,54 @@ def test_an_object_expires_at_the_midnight_that_its_header_names(when: dict[str,
     ids=str,
 )
 def test_a_rule_removes_only_what_its_filter_selects(rule: dict[str, Any], left: str) -> None:
-    async def story(face: S3Rig) -> None:
-        await configure(face, DAILY | rule, {"Prefix": "z", **DAILY})
+    async def steps(rig: S3Rig) -> None:
+        await configure(rig, DAILY | rule, {"Prefix": "z", **DAILY})
         for key, tags in (("x", "a=2"), ("xx", "a=1%20%2B"), ("yyy", "b=&a=1%20%2B")):
-            await face.request("PUT", f"{BUCKET}/{key}", "", key.encode(), {"x-amz-tagging": tags})
-        assert list(await left_on(face, 9)) == left.split()
+            await rig.request("PUT", f"{BUCKET}/{key}", "", key.encode(), {"x-amz-tagging": tags})
+        assert list(await left_on(rig, 9)) == left.split()
 
-    run(story)
+    run(steps)
 
 
 def test_an_expired_version_gets_a_marker_then_goes_and_then_the_marker_does() -> None:
-    async def story(face: S3Rig) -> None:
-        await keep_versions(face)
-        await configure(face, DAILY, {"NoncurrentVersionExpiration": {"NoncurrentDays": 3}})
-        await face.request("PUT", f"{BUCKET}/k")
-        assert await left_on(face, 2) == await left_on(face, 6, early_ms=1) == {"k": (1, 2)}
-        assert await left_on(face, 6) == {}
+    async def steps(rig: S3Rig) -> None:
+        await keep_versions(rig)
+        await configure(rig, DAILY, {"NoncurrentVersionExpiration": {"NoncurrentDays": 3}})
+        await rig.request("PUT", f"{BUCKET}/k")
+        assert await left_on(rig, 2) == await left_on(rig, 6, early_ms=1) == {"k": (1, 2)}
+        assert await left_on(rig, 6) == {}
 
-    run(story)
+    run(steps)
 
 
 def test_the_newest_noncurrent_versions_stay_and_so_do_locked_ones_until_their_date() -> None:
-    async def story(face: S3Rig) -> None:
-        await face.request("DELETE", BUCKET)
-        await face.request("PUT", BUCKET, headers={"x-amz-bucket-object-lock-enabled": "true"})
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("DELETE", BUCKET)
+        await rig.request("PUT", BUCKET, headers={"x-amz-bucket-object-lock-enabled": "true"})
         older = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}
-        await configure(face, {"NoncurrentVersionExpiration": older, "Expiration": {"ExpiredObjectDeleteMarker": True}})
+        await configure(rig, {"NoncurrentVersionExpiration": older, "Expiration": {"ExpiredObjectDeleteMarker": True}})
         lock = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": "2023-11-24T00:00:00Z"}
         for headers in (lock, {}, {}, {}, {}):
-            await face.request("PUT", f"{BUCKET}/k", headers=headers)
+            await rig.request("PUT", f"{BUCKET}/k", headers=headers)
         for key in ("k", "only-a-marker"):
-            await face.request("DELETE", f"{BUCKET}/{key}")
-        assert await left_on(face, 10, early_ms=1) == {"k": (1, 4, 5, 6)}
-        assert await left_on(face, 10) == {"k": (4, 5, 6)}
+            await rig.request("DELETE", f"{BUCKET}/{key}")
+        assert await left_on(rig, 10, early_ms=1) == {"k": (1, 4, 5, 6)}
+        assert await left_on(rig, 10) == {"k": (4, 5, 6)}
 
-    run(story)
+    run(steps)
 
 
 def test_an_old_upload_is_aborted_with_its_parts() -> None:
-    async def story(face: S3Rig) -> None:
-        await configure(face, {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}})
-        upload = f"uploadId={(await face.request('POST', f'{BUCKET}/k', 'uploads')).text('UploadId')}"
-        await face.request("PUT", f"{BUCKET}/k", f"{upload}&partNumber=1", b"x")
-        await left_on(face, 2, early_ms=1)
-        assert "16 Nov 2023" in (await face.request("GET", f"{BUCKET}/k", upload)).headers["x-amz-abort-date"]
-        await left_on(face, 2)
-        assert [path for path, head in face.node.heads.items() if not head.deleted] == [f"/b{BUCKET}"]
+    async def steps(rig: S3Rig) -> None:
+        await configure(rig, {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}})
+        upload = f"uploadId={(await rig.request('POST', f'{BUCKET}/k', 'uploads')).text('UploadId')}"
+        await rig.request("PUT", f"{BUCKET}/k", f"{upload}&partNumber=1", b"x")
+        await left_on(rig, 2, early_ms=1)
+        assert "16 Nov 2023" in (await rig.request("GET", f"{BUCKET}/k", upload)).headers["x-amz-abort-date"]
+        await left_on(rig, 2)
+        assert [path for path, head in rig.node.heads.items() if not head.deleted] == [f"/b{BUCKET}"]
 
-    run(story)
+    run(steps)
 
 
 class Interrupted(NodeDouble):
@@ -131,14 +131,14 @@ class Interrupted(NodeDouble):
 
 
 @pytest.mark.parametrize("change", [("PUT", f"{BUCKET}/k"), ("DELETE", BUCKET, "lifecycle")], ids=["object", "rules"])
-def test_what_changes_after_it_was_listed_is_judged_again(change: Any) -> None:
-    async def story(face: S3Rig) -> None:
-        await configure(face, DAILY)
-        await face.request("PUT", f"{BUCKET}/k")
-        node.meanwhile = lambda _: face.request(*change)
-        assert await left_on(face, 9) == {"k": (0,)}
+def test_what_changes_after_it_was_listed_is_checked_again(change: Any) -> None:
+    async def steps(rig: S3Rig) -> None:
+        await configure(rig, DAILY)
+        await rig.request("PUT", f"{BUCKET}/k")
+        node.meanwhile = lambda _: rig.request(*change)
+        assert await left_on(rig, 9) == {"k": (0,)}
 
-    run(story, node := Interrupted())
+    run(steps, node := Interrupted())
 
 
 def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,18 +150,18 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         if len(pages) == 3:
             raise NoQuorum("gone")
 
-    async def story(face: S3Rig) -> None:
-        await configure(face, DAILY)
+    async def steps(rig: S3Rig) -> None:
+        await configure(rig, DAILY)
         for key in "abcd":
-            await face.request("PUT", f"{BUCKET}/{key}")
-        node.meanwhile, job = fail_once, face.services.lifecycle
+            await rig.request("PUT", f"{BUCKET}/{key}")
+        node.meanwhile, job = fail_once, rig.services.lifecycle
         await job.run_pass()
         assert_moved(job, metrics.LIFECYCLE_ERRORS)
-        assert list(await left_on(face, 9)) == ["a", "b"]
-        assert await left_on(face, 9) == {}
+        assert list(await left_on(rig, 9)) == ["a", "b"]
+        assert await left_on(rig, 9) == {}
         assert "".join(pages) == "-ab" + "bc" + "-a"
 
-    run(story, node := Interrupted())
+    run(steps, node := Interrupted())
 
 
 @pytest.mark.parametrize(
@@ -179,8 +179,8 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         ([{"Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}], "InvalidStorageClass"),
     ],
 )
-def test_rules_that_cannot_be_carried_out_are_refused(rules: list[dict[str, Any]], code: str) -> None:
-    async def story(face: S3Rig) -> None:
-        assert await configure(face, *rules) == code
+def test_rules_that_cannot_be_executed_are_refused(rules: list[dict[str, Any]], code: str) -> None:
+    async def steps(rig: S3Rig) -> None:
+        assert await configure(rig, *rules) == code
 
-    run(story)
+    run(steps)

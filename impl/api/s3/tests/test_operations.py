@@ -41,7 +41,7 @@ DOCUMENT = b"<Delete><Object><Key>k</Key></Object></Delete>"
 
 
 def inputs(operation: str, required: bool = False) -> Iterator[str]:
-    """The inputs of an operation, named as in `wishes.py`."""
+    """The inputs of an operation, named as in `input_policy.py`."""
     shape = (CONTROL if operation in OF_CONTROL else MODEL).operation_model(operation).input_shape
     for name, member in shape.members.items() if shape else ():
         if required and name not in shape.required_members:
@@ -146,21 +146,21 @@ def request_with(row: S3Operation, name: str, value: str = "x") -> dict[str, Any
     return {"method": method, "path": path, "query": "&".join(query), "headers": headers}
 
 
-def test_a_wish_that_is_not_granted_fails_the_request_and_changes_nothing() -> None:
-    async def story(face: S3Rig) -> None:
-        await face.request("PUT", f"{BUCKET}/k", body=b"kept")
-        before = dict(face.node.heads)
+def test_an_input_that_is_not_granted_fails_the_request_and_changes_nothing() -> None:
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("PUT", f"{BUCKET}/k", body=b"kept")
+        before = dict(rig.node.heads)
         unknown = [(row, "x-amz-new-in-2031") for row in OPERATIONS if row.name not in NOT_AWS]
         for row, name in (*REFUSED, *unknown):
             if (row.name, name) in ELEMENTS:
                 continue
-            response = await face.request(**request_with(row, name))
+            response = await rig.request(**request_with(row, name))
             assert 400 <= response.status <= 501, (row.name, name)
             if row.place[0] != "HEAD":
                 assert name in response.body.decode(), (row.name, name)
-            assert face.node.heads == before, (row.name, name)
+            assert rig.node.heads == before, (row.name, name)
 
-    run(story)
+    run(steps)
 
 
 def grants(grantee: dict[str, str]) -> dict[str, Any]:
@@ -199,58 +199,58 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
         ),
     ]  # fmt: skip
 
-    async def story(face: S3Rig) -> None:
-        await face.request("PUT", f"{BUCKET}/k", body=b"kept")
-        before = dict(face.node.heads)
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("PUT", f"{BUCKET}/k", body=b"kept")
+        before = dict(rig.node.heads)
         sent = set()
         for operation, path, query, parameters, error in asked:
             about = {"Bucket": "b"} | ({"Key": "k"} if path.endswith("/k") else {})
             document = serialised(operation, **about, **parameters)
             sent |= {(operation, name) for _, name in ELEMENTS if f"<{name.rpartition('/')[2]}>".encode() in document}
             method = MODEL.operation_model(operation).http["method"]
-            assert (await face.request(method, path, query, document)).error == error, (operation, parameters)
-            assert face.node.heads == before, (operation, parameters)
+            assert (await rig.request(method, path, query, document)).error == error, (operation, parameters)
+            assert rig.node.heads == before, (operation, parameters)
         assert sent >= {element for element in ELEMENTS if not element[1].endswith("/*")}
 
-    run(story)
+    run(steps)
 
 
 def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for row, name in REFUSED:
             if name.endswith("/*"):
                 shape = MODEL.operation_model(row.name).input_shape
                 root = shape.members[shape.serialization["payload"]].serialization["name"]
                 path = [root, *name.split("/")[:-1]]
                 body = "".join([*(f"<{each}>" for each in path), *(f"</{each}>" for each in reversed(path))])
-                response = await face.request(**request_with(row, "user-agent"), body=body.encode())
+                response = await rig.request(**request_with(row, "user-agent"), body=body.encode())
                 assert response.error == "NotImplemented" and name[:-2] in response.body.decode(), (row.name, name)
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("name", ["if-match", "if-none-match", "if-unmodified-since", "content-range"])
 def test_a_write_does_not_happen_if_it_does_not_know_its_condition(name: str) -> None:
-    async def story(face: S3Rig) -> None:
-        before = dict(face.node.heads)
-        assert (await face.request("PUT", BUCKET, "policy", b"{}", {name: "x"})).error == "NotImplemented"
+    async def steps(rig: S3Rig) -> None:
+        before = dict(rig.node.heads)
+        assert (await rig.request("PUT", BUCKET, "policy", b"{}", {name: "x"})).error == "NotImplemented"
         if name in ("if-unmodified-since", "content-range"):
-            assert (await face.request("PUT", f"{BUCKET}/k", "", b"x", {name: "x"})).error == "NotImplemented"
-        assert face.node.heads == before
+            assert (await rig.request("PUT", f"{BUCKET}/k", "", b"x", {name: "x"})).error == "NotImplemented"
+        assert rig.node.heads == before
 
-    run(story)
+    run(steps)
 
 
 def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         query = "X-Amz-Meta-Colour=gr%C3%BCn&x-amz-acl=public-read&x-amz-checksum-crc32=AAAAAA%3D%3D&x-id=PutObject"
-        assert (await face.request("PUT", f"{BUCKET}/k", query, b"body")).status == 200
-        kept = dict(face.node.heads["the-bucket/k"].attributes)
+        assert (await rig.request("PUT", f"{BUCKET}/k", query, b"body")).status == 200
+        kept = dict(rig.node.heads["the-bucket/k"].attributes)
         assert (kept["x-amz-meta-colour"], kept["x-amz-acl"]) == ("grün".encode().decode("latin-1"), "public-read")
-        refused = await face.request("PUT", f"{BUCKET}/other", "x-amz-write-offset-bytes=0", b"body")
-        assert refused.error == "NotImplemented" and "the-bucket/other" not in face.node.heads
+        refused = await rig.request("PUT", f"{BUCKET}/other", "x-amz-write-offset-bytes=0", b"body")
+        assert refused.error == "NotImplemented" and "the-bucket/other" not in rig.node.heads
 
-    run(story)
+    run(steps)
 
 
 def test_version_2_signs_all_that_counts_of_the_query_of_an_object() -> None:

@@ -28,7 +28,7 @@ TAGS = "<Tagging><TagSet><Tag><Key>n</Key><Value>{}</Value></Tag></TagSet></Tagg
 
 
 class Sites:
-    """Two clusters, and the courier between them, which keeps what it has `sent`."""
+    """Two clusters, and the delivery client between them, which keeps what it has `sent`."""
 
     def __init__(self) -> None:
         self.near, self.far = S3Rig(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), S3Rig()
@@ -69,7 +69,7 @@ class Sites:
 @given(st.lists(st.tuples(st.sampled_from(["put", "delete", "restore"]), st.booleans()), max_size=8))
 @example([("put", False), ("put", True), ("restore", False), ("put", True), ("delete", True)])
 def test_each_version_arrives_once_and_in_order_though_generations_repeat(steps: list[tuple[str, bool]]) -> None:
-    async def story() -> None:
+    async def check() -> None:
         await (sites := Sites()).open()
         near, backup, sizes, sequencers = sites.near, dict(sites.near.node.heads), [], []
         for number, (step, sites.loses_reply) in enumerate(steps, 1):
@@ -91,11 +91,11 @@ def test_each_version_arrives_once_and_in_order_though_generations_repeat(steps:
             assert step == "delete" or await sites.status() == "COMPLETED"
         assert sequencers == sorted(set(sequencers))
 
-    asyncio.run(story())
+    asyncio.run(check())
 
 
 def test_a_restored_destination_does_not_amend_another_version_with_the_same_id() -> None:
-    async def story() -> None:
+    async def check() -> None:
         await (sites := Sites()).open()
         await sites.near.request("PUT", f"/{PATH}")
         await sites.deliver()
@@ -105,11 +105,11 @@ def test_a_restored_destination_does_not_amend_another_version_with_the_same_id(
         await sites.deliver()
         assert (sites.far.node.heads[PATH].generation, await sites.status()) == (1, "FAILED")
 
-    asyncio.run(story())
+    asyncio.run(check())
 
 
 def test_the_outbox_of_a_former_owner_is_not_delivered_by_the_rules_of_the_next() -> None:
-    async def story() -> None:
+    async def check() -> None:
         await (sites := Sites()).open()
         await sites.near.request("PUT", f"/{PATH}")
         old = await sites.near.services.buckets.require(BUCKET[1:])
@@ -117,7 +117,7 @@ def test_the_outbox_of_a_former_owner_is_not_delivered_by_the_rules_of_the_next(
         await sites.deliver()
         assert sites.sent == []
 
-    asyncio.run(story())
+    asyncio.run(check())
 
 
 @pytest.mark.parametrize("name", [start.split("/")[1] for start in OTHERS])
@@ -127,12 +127,12 @@ def test_no_other_api_can_be_a_destination(name: str) -> None:
 
 @pytest.mark.parametrize("key", ["../x", "a/../../iceberg/v1/x", "a//../../x", "..\\x", "a/..", ".", "/"])
 def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) -> None:
-    async def story() -> None:
+    async def check() -> None:
         await (sites := Sites()).open()
         await sites.near.request("PUT", f"/{path}")
         await sites.deliver(path)
         assert (sites.sent, await sites.status(path)) == ([], "FAILED")
 
     path = f"{BUCKET[1:]}/{key}"
-    asyncio.run(story())
+    asyncio.run(check())
     assert ArchiveSettings("s3").can_hold(path) == (".." not in key)

@@ -21,12 +21,12 @@ WITH_HEADER = {"CSV": {"FileHeaderInfo": "USE"}}
 
 
 def select(sql: str, body: bytes, read_as: dict[str, Any], **more: Any) -> str:
-    """The result, in the format of the input; or the fault."""
+    """The result, in the format of the input; or the error."""
     fields = {"Expression": sql, "ExpressionType": "SQL", "InputSerialization": read_as}
     fields["OutputSerialization"] = {"CSV" if "CSV" in read_as else "JSON": {}}
     job = SelectJob(msgspec.convert(fields | more, SelectObjectContentRequest), len(body))
     ending, result = run(job, io.BytesIO(body))
-    return f"fault: {ending.fault}" if ending.fault else result.decode()
+    return f"error: {ending.error}" if ending.error else result.decode()
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_query_of_nested_json(sql: str, result: str) -> None:
     ],
 )
 def test_what_cannot_be_done_as_written_is_refused(sql: str) -> None:
-    assert select(sql, CSV, WITH_HEADER).startswith("fault: ")
+    assert select(sql, CSV, WITH_HEADER).startswith("error: ")
 
 
 def test_adjacent_scan_ranges_have_each_record_once() -> None:

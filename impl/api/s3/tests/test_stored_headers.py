@@ -27,22 +27,22 @@ VALUES = st.text(
 ).filter(lambda text: text == text.strip())
 
 
-async def put(face: S3Rig, sent: dict[str, str]) -> None:
-    assert (await face.request("PUT", KEY, body=b"x", headers=sent)).status == 200
+async def put(rig: S3Rig, sent: dict[str, str]) -> None:
+    assert (await rig.request("PUT", KEY, body=b"x", headers=sent)).status == 200
 
 
-async def copy(face: S3Rig, sent: dict[str, str]) -> None:
-    await face.request("PUT", f"{BUCKET}/source", body=b"x")
+async def copy(rig: S3Rig, sent: dict[str, str]) -> None:
+    await rig.request("PUT", f"{BUCKET}/source", body=b"x")
     copying = {"x-amz-copy-source": "the-bucket/source", "x-amz-metadata-directive": "REPLACE"}
-    assert (await face.request("PUT", KEY, headers=sent | copying)).status == 200
+    assert (await rig.request("PUT", KEY, headers=sent | copying)).status == 200
 
 
-async def upload(face: S3Rig, sent: dict[str, str]) -> None:
-    query = f"uploadId={(await face.request('POST', KEY, 'uploads', headers=sent)).text('UploadId')}"
-    etag = (await face.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
+async def upload(rig: S3Rig, sent: dict[str, str]) -> None:
+    query = f"uploadId={(await rig.request('POST', KEY, 'uploads', headers=sent)).text('UploadId')}"
+    etag = (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]
     part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
     document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
-    assert (await face.request("POST", KEY, query, document)).status == 200
+    assert (await rig.request("POST", KEY, query, document)).status == 200
 
 
 @pytest.mark.parametrize("write", [put, copy, upload])
@@ -52,13 +52,13 @@ async def upload(face: S3Rig, sent: dict[str, str]) -> None:
 def test_headers_come_back_as_they_were_sent(
     write: Callable[[S3Rig, dict[str, str]], Awaitable[None]], sent: dict[str, str]
 ) -> None:
-    async def story(face: S3Rig) -> None:
-        await write(face, sent)
+    async def steps(rig: S3Rig) -> None:
+        await write(rig, sent)
         for method in ("GET", "HEAD"):
-            headers = (await face.request(method, KEY)).headers
+            headers = (await rig.request(method, KEY)).headers
             if not sent.get("x-amz-meta-one", "").isascii():  # RFC 2047
                 assert headers["x-amz-meta-one"].isascii()
                 headers["x-amz-meta-one"] = decode_header(headers["x-amz-meta-one"])[0][0].decode("latin-1")
             assert {name: headers.get(name) for name in sent} == sent
 
-    run(story)
+    run(steps)

@@ -63,7 +63,7 @@ def complete(send: Send) -> Response:
 
 @pytest.mark.parametrize("write", [copy, complete])
 def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Response]) -> None:
-    async def story() -> Response:
+    async def steps() -> Response:
         node = LosesItsQuorum()
         api = services_over(node, s3=S3Settings(anonymous=True)).s3
         count = iter(range(100))
@@ -85,5 +85,5 @@ def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Respons
         assert node.heads[PATH].generation == 1
         return response
 
-    response = asyncio.run(story())
+    response = asyncio.run(steps())
     assert (response.status, dict(response.headers)["x-amberio-outcome"]) == (503, "unknown")

@@ -27,24 +27,24 @@ def expected(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[
 class Upload:
     """An upload of PARTS, each with a checksum of `algorithm` if there is one."""
 
-    def __init__(self, face: S3Rig, created: Reply) -> None:
+    def __init__(self, rig: S3Rig, created: Reply) -> None:
         assert created.status == 200, created
-        self._face = face
+        self._rig = rig
         self._query = f"uploadId={created.text('UploadId')}"
         self._parts = ""
 
     @classmethod
-    async def begin(cls, face: S3Rig, algorithm: Algorithm | None = None, kind: ChecksumType | None = None) -> "Upload":
+    async def begin(cls, rig: S3Rig, algorithm: Algorithm | None = None, kind: ChecksumType | None = None) -> "Upload":
         headers = {} if algorithm is None else {"x-amz-checksum-algorithm": algorithm.value}
         if kind is not None:
             headers["x-amz-checksum-type"] = kind.value
-        return cls(face, await face.request("POST", KEY, "uploads", headers=headers))
+        return cls(rig, await rig.request("POST", KEY, "uploads", headers=headers))
 
     async def send(self, algorithm: Algorithm | None, with_checksums: bool = True) -> "Upload":
         for number, body in enumerate(PARTS, 1):
             checksum = None if algorithm is None else checksum_of(algorithm, body)
             headers = {} if checksum is None else {checksum.algorithm.header: checksum.value}
-            sent = await self._face.request("PUT", KEY, f"partNumber={number}&{self._query}", body, headers)
+            sent = await self._rig.request("PUT", KEY, f"partNumber={number}&{self._query}", body, headers)
             assert sent.status == 200, sent
             named = (
                 f"<Checksum{algorithm}>{checksum.value}</Checksum{algorithm}>" if checksum and with_checksums else ""
@@ -55,7 +55,7 @@ class Upload:
     async def complete(self, **headers: str) -> Reply:
         document = f"<CompleteMultipartUpload>{self._parts}</CompleteMultipartUpload>".encode()
         named = {name.replace("_", "-"): value for name, value in headers.items()}
-        return await self._face.request("POST", KEY, self._query, document, named)
+        return await self._rig.request("POST", KEY, self._query, document, named)
 
 
 def headers_of(checksum: Checksum, with_type: bool = False) -> dict[str, str]:
@@ -69,9 +69,9 @@ def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm:
     digest = right.value.partition("-")[0]
     wrong = checksum_of(algorithm, b"other bytes").value + right.value[len(digest) :]
 
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for headers in ({}, headers_of(right), headers_of(right, with_type=True), {algorithm.header: digest}):
-            upload = await (await Upload.begin(face, algorithm, kind)).send(algorithm)
+            upload = await (await Upload.begin(rig, algorithm, kind)).send(algorithm)
             assert (await upload.complete(**{algorithm.header: wrong})).error == "BadDigest"
             assert (await upload.complete(**{algorithm.header: f"{digest}-3"})).error == "BadDigest"
             other = COMPOSITE if kind is FULL else FULL
@@ -82,84 +82,84 @@ def test_an_upload_is_completed_with_the_checksum_that_its_object_has(algorithm:
                 right.value,
                 kind,
             )
-            await face.request("PUT", KEY, body=b"written since")
+            await rig.request("PUT", KEY, body=b"written since")
             again = await upload.complete(**headers)
             assert (again.status, again.body) == (200, done.body)
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize(("algorithm", "kind"), KINDS)
 def test_attributes_have_the_checksum_without_the_number_of_parts(algorithm: Algorithm, kind: ChecksumType) -> None:
-    async def story(face: S3Rig) -> None:
-        upload = await (await Upload.begin(face, algorithm, kind)).send(algorithm)
+    async def steps(rig: S3Rig) -> None:
+        upload = await (await Upload.begin(rig, algorithm, kind)).send(algorithm)
         await upload.complete()
-        reply = await face.request("GET", KEY, "attributes", headers={"x-amz-object-attributes": "Checksum"})
+        reply = await rig.request("GET", KEY, "attributes", headers={"x-amz-object-attributes": "Checksum"})
         assert reply.text(f"Checksum{algorithm}") == expected(algorithm, kind).value.partition("-")[0]
         assert reply.text("ChecksumType") == kind
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("algorithm", [None, *Algorithm])
 def test_an_upload_that_names_no_checksum_has_that_of_s3_even_if_its_parts_have_others(
     algorithm: Algorithm | None,
 ) -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         right = expected(Algorithm.CRC64NVME, FULL)
-        done = await (await (await Upload.begin(face)).send(algorithm)).complete(**headers_of(right))
+        done = await (await (await Upload.begin(rig)).send(algorithm)).complete(**headers_of(right))
         assert (done.text("ChecksumCRC64NVME"), done.text("ChecksumType")) == (right.value, FULL)
         if algorithm is None:
             return
         kind = FULL if checksums.is_linear(algorithm) else COMPOSITE
-        upload = await (await Upload.begin(face)).send(algorithm)
+        upload = await (await Upload.begin(rig)).send(algorithm)
         assert (await upload.complete(**{algorithm.header: checksum_of(algorithm, b"").value})).error == "BadDigest"
         assert (await upload.complete(**headers_of(expected(algorithm, kind)))).status == 200
 
-    run(story)
+    run(steps)
 
 
 def test_a_checksum_that_cannot_be_checked_is_refused() -> None:
-    async def story(face: S3Rig) -> None:
-        upload = await (await Upload.begin(face)).send(None)
+    async def steps(rig: S3Rig) -> None:
+        upload = await (await Upload.begin(rig)).send(None)
         assert (await upload.complete(**headers_of(expected(Algorithm.SHA256, COMPOSITE)))).error == "InvalidRequest"
 
-    run(story)
+    run(steps)
 
 
 def test_a_part_with_another_checksum_than_its_upload_is_refused_at_once() -> None:
-    async def story(face: S3Rig) -> None:
-        created = await face.request("POST", KEY, "uploads", headers={"x-amz-checksum-algorithm": "SHA256"})
+    async def steps(rig: S3Rig) -> None:
+        created = await rig.request("POST", KEY, "uploads", headers={"x-amz-checksum-algorithm": "SHA256"})
         query = f"partNumber=1&uploadId={created.text('UploadId')}"
-        refused = await face.request("PUT", KEY, query, b"x", headers_of(checksum_of(Algorithm.CRC32, b"x")))
+        refused = await rig.request("PUT", KEY, query, b"x", headers_of(checksum_of(Algorithm.CRC32, b"x")))
         assert refused.error == "InvalidRequest" and "expected checksum Type: sha256" in (refused.text("Message") or "")
-        assert not any(path.startswith("/p/") for path in face.node.heads)
+        assert not any(path.startswith("/p/") for path in rig.node.heads)
 
-    run(story)
+    run(steps)
 
 
 def test_parts_of_a_composite_upload_are_named_with_their_checksums() -> None:
-    async def story(face: S3Rig) -> None:
-        upload = await (await Upload.begin(face, Algorithm.SHA1)).send(Algorithm.SHA1, with_checksums=False)
+    async def steps(rig: S3Rig) -> None:
+        upload = await (await Upload.begin(rig, Algorithm.SHA1)).send(Algorithm.SHA1, with_checksums=False)
         refused = await upload.complete()
         assert refused.error == "InvalidRequest" and "missing for part 1" in (refused.text("Message") or "")
-        full = await (await Upload.begin(face, Algorithm.CRC32, FULL)).send(Algorithm.CRC32, with_checksums=False)
+        full = await (await Upload.begin(rig, Algorithm.CRC32, FULL)).send(Algorithm.CRC32, with_checksums=False)
         assert (await full.complete()).status == 200
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("headers", [{}, {"content-md5": "kAFQmDzST7DWlj99KOF/cg=="}])
 def test_an_object_that_is_sent_without_a_checksum_gets_one(headers: dict[str, str]) -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         made = checksum_of(Algorithm.CRC64NVME, b"abc").value
-        put = await face.request("PUT", KEY, body=b"abc", headers=headers)
-        got = await face.request("GET", KEY, headers={"x-amz-checksum-mode": "ENABLED"})
+        put = await rig.request("PUT", KEY, body=b"abc", headers=headers)
+        got = await rig.request("GET", KEY, headers={"x-amz-checksum-mode": "ENABLED"})
         for response in (put, got):
             assert (response.headers["x-amz-checksum-crc64nvme"], response.headers["x-amz-checksum-type"]) == (
                 made,
                 FULL,
             )
-        assert "x-amz-checksum-crc64nvme" not in (await face.request("GET", KEY)).headers
+        assert "x-amz-checksum-crc64nvme" not in (await rig.request("GET", KEY)).headers
 
-    run(story)
+    run(steps)

@@ -29,13 +29,13 @@ MARK = Change("mark", versioned=True)
 
 @given(st.just(NULL_VERSION) | st.integers(1, 10**18 - 1))
 def test_a_version_id_names_the_version_that_it_is_of(version: int) -> None:
-    assert versions.read(shared.spelled(version)) == version
+    assert versions.read(shared.version_text(version)) == version
 
 
 @given(st.text())
 def test_any_text_is_a_version_id_as_we_write_it_or_is_refused(text: str) -> None:
     try:
-        assert shared.spelled(versions.read(text)) == text
+        assert shared.version_text(versions.read(text)) == text
     except InvalidArgument:
         return
 

@@ -18,9 +18,9 @@ class Call(msgspec.Struct, frozen=True):
     body: bytes = b""
     headers: tuple[tuple[str, str], ...] = ()
 
-    async def put_to(self, face: S3Rig) -> None:
+    async def put_to(self, rig: S3Rig) -> None:
         headers = dict(self.headers) | {"amz-sdk-invocation-id": "always the same"}
-        response = await face.request(self.method, self.path, self.query, self.body, headers)
+        response = await rig.request(self.method, self.path, self.query, self.body, headers)
         assert response.status in (200, 204), response
 
 
@@ -50,72 +50,72 @@ ON_THE_BUCKET = tuple(
 
 @pytest.mark.parametrize("calls", [PUTS, ON_THE_BUCKET], ids=["object", "bucket"])
 def test_different_calls_take_effect_each_though_a_client_gives_them_one_invocation_id(calls: tuple[Call, ...]) -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for name in ("source", "other"):
-            await face.request("PUT", f"{BUCKET}/{name}", body=name.encode())
+            await rig.request("PUT", f"{BUCKET}/{name}", body=name.encode())
         path = calls[0].path.removeprefix("/")
         register = path if "/" in path else f"/b/{path}"
         for call in calls:
-            before = face.node.heads.get(register)
-            await call.put_to(face)
-            assert face.node.heads[register].generation == (before.generation if before else 0) + 1, call
+            before = rig.node.heads.get(register)
+            await call.put_to(rig)
+            assert rig.node.heads[register].generation == (before.generation if before else 0) + 1, call
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("call", [*PUTS, *ON_THE_BUCKET], ids=lambda call: f"{call.method} {call.query}")
 def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for name in ("source", "other", "k"):
-            await face.request("PUT", f"{BUCKET}/{name}", body=name.encode())
-        await call.put_to(face)
+            await rig.request("PUT", f"{BUCKET}/{name}", body=name.encode())
+        await call.put_to(rig)
         if call.path == KEY:
-            await face.request("PUT", f"{BUCKET}/source", body=b"changed between the attempts")
-        done = {path: head for path, head in face.node.heads.items() if path != "the-bucket/source"}
-        await call.put_to(face)
-        assert {path: head for path, head in face.node.heads.items() if path in done} == done
+            await rig.request("PUT", f"{BUCKET}/source", body=b"changed between the attempts")
+        done = {path: head for path, head in rig.node.heads.items() if path != "the-bucket/source"}
+        await call.put_to(rig)
+        assert {path: head for path, head in rig.node.heads.items() if path in done} == done
 
-    run(story)
+    run(steps)
 
 
 def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_changed() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         headers = {"amz-sdk-invocation-id": "1", "x-amz-copy-source": "the-bucket/source"}
         responses = []
         for body in (b"one", b"two"):
-            await face.request("PUT", f"{BUCKET}/source", body=body)
-            responses.append(await face.request("PUT", KEY, headers=headers))
+            await rig.request("PUT", f"{BUCKET}/source", body=body)
+            responses.append(await rig.request("PUT", KEY, headers=headers))
         assert responses[0].text("ChecksumCRC64NVME")
         assert responses[0].body == responses[1].body
 
-    run(story)
+    run(steps)
 
 
 def test_a_batch_delete_with_a_used_invocation_id_deletes_what_it_names() -> None:
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for names in (b"a", b"ba", b"ac"):
             for name in "abc":
-                await face.request("PUT", f"{BUCKET}/{name}", body=b"x")
+                await rig.request("PUT", f"{BUCKET}/{name}", body=b"x")
             objects = b"".join(b"<Object><Key>%c</Key></Object>" % name for name in names)
-            await Call("POST", BUCKET, "delete", b"<Delete>%b</Delete>" % objects).put_to(face)
-            gone = {name for name in "abc" if face.node.heads[f"the-bucket/{name}"].deleted}
+            await Call("POST", BUCKET, "delete", b"<Delete>%b</Delete>" % objects).put_to(rig)
+            gone = {name for name in "abc" if rig.node.heads[f"the-bucket/{name}"].deleted}
             assert gone == set(names.decode())
 
-    run(story)
+    run(steps)
 
 
 def test_an_upload_is_not_completed_with_other_parts_than_it_was() -> None:
-    async def story(face: S3Rig) -> None:
-        upload = (await face.request("POST", KEY, "uploads")).text("UploadId")
+    async def steps(rig: S3Rig) -> None:
+        upload = (await rig.request("POST", KEY, "uploads")).text("UploadId")
         for number in (1, 2):
-            await face.request("PUT", KEY, f"partNumber={number}&uploadId={upload}", b"x")
+            await rig.request("PUT", KEY, f"partNumber={number}&uploadId={upload}", b"x")
         etag = hashlib.md5(b"x").hexdigest()
         part = "<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>"
         first, second = (
             f"<CompleteMultipartUpload>{part % (number, etag)}</CompleteMultipartUpload>".encode() for number in (1, 2)
         )
-        assert (await face.request("POST", KEY, f"uploadId={upload}", first)).status == 200
-        assert (await face.request("POST", KEY, f"uploadId={upload}", first)).status == 200
-        assert (await face.request("POST", KEY, f"uploadId={upload}", second)).error == "NoSuchUpload"
+        assert (await rig.request("POST", KEY, f"uploadId={upload}", first)).status == 200
+        assert (await rig.request("POST", KEY, f"uploadId={upload}", first)).status == 200
+        assert (await rig.request("POST", KEY, f"uploadId={upload}", second)).error == "NoSuchUpload"
 
-    run(story)
+    run(steps)

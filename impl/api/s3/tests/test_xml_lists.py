@@ -23,21 +23,21 @@ NAMES = st.tuples(XML_TEXT, st.none()) | st.tuples(st.text(st.characters(codec="
 """Names that XML can represent, unencoded, or arbitrary names, url-encoded."""
 
 
-async def listed(face: S3Rig, operation: str, **arguments: object) -> Any:
+async def listed(rig: S3Rig, operation: str, **arguments: object) -> Any:
     query = {name.replace("_", "-"): value for name, value in arguments.items() if value is not None}
-    return parsed(operation, (await face.request("GET", BUCKET, urlencode(query))).body)
+    return parsed(operation, (await rig.request("GET", BUCKET, urlencode(query))).body)
 
 
 @given(NAMES)
 def test_a_list_of_objects_has_all_fields(named: tuple[str, str | None]) -> None:
     prefix, encoding = named
 
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for key in ("a", "b", "c&1", "d"):
-            await face.request(
+            await rig.request(
                 "PUT", f"{BUCKET}/{quote(prefix + key)}", "", b"body", {"x-amz-storage-class": "GLACIER_IR"}
             )
-        stored = face.node.heads[f"{BUCKET[1:]}/{prefix}b"]
+        stored = rig.node.heads[f"{BUCKET[1:]}/{prefix}b"]
         entry: dict[str, Any] = {
             "Key": f"{prefix}b",
             "LastModified": moment(stored.updated_at_ms),
@@ -49,39 +49,39 @@ def test_a_list_of_objects_has_all_fields(named: tuple[str, str | None]) -> None
         both = present(Name=BUCKET[1:], MaxKeys=2, Delimiter="&", EncodingType=encoding, IsTruncated=True)
         both |= {"Contents": [entry], "CommonPrefixes": [{"Prefix": f"{prefix}c&"}]}
 
-        first = await listed(face, "ListObjects", marker=f"{prefix}a", **asked)
+        first = await listed(rig, "ListObjects", marker=f"{prefix}a", **asked)
         assert first["Contents"][0].pop("Owner").keys() == {"ID", "DisplayName"}
         assert first.pop("Prefix") == (quote(prefix) if encoding else prefix)  # botocore does not decode this one
         assert first == both | {"Marker": f"{prefix}a", "NextMarker": f"{prefix}c&"}
-        assert "NextMarker" not in await listed(face, "ListObjects", **asked | {"delimiter": None})
+        assert "NextMarker" not in await listed(rig, "ListObjects", **asked | {"delimiter": None})
 
-        second = await listed(face, "ListObjectsV2", list_type=2, start_after=f"{prefix}a", **asked)
+        second = await listed(rig, "ListObjectsV2", list_type=2, start_after=f"{prefix}a", **asked)
         token = second.pop("NextContinuationToken")
         assert second == both | {"Prefix": prefix, "StartAfter": f"{prefix}a", "KeyCount": 2}
-        last = await listed(face, "ListObjectsV2", list_type=2, continuation_token=token, **asked)
+        last = await listed(rig, "ListObjectsV2", list_type=2, continuation_token=token, **asked)
         assert (last["ContinuationToken"], last["KeyCount"], last["IsTruncated"]) == (token, 1, False)
         assert "NextContinuationToken" not in last
 
-    run(story)
+    run(steps)
 
 
 @given(NAMES)
 def test_lists_of_versions_and_uploads_say_where_they_continue(named: tuple[str, str | None]) -> None:
     prefix, encoding = named
 
-    async def story(face: S3Rig) -> None:
+    async def steps(rig: S3Rig) -> None:
         for key in "ab":
-            await face.request("PUT", f"{BUCKET}/{quote(prefix + key)}")
-            await face.request("POST", f"{BUCKET}/{quote(prefix + key)}", "uploads")
+            await rig.request("PUT", f"{BUCKET}/{quote(prefix + key)}")
+            await rig.request("POST", f"{BUCKET}/{quote(prefix + key)}", "uploads")
         for most, following in ((1, f"{prefix}a"), (2, "")):
-            versions = await listed(face, "ListObjectVersions", versions="", max_keys=most, encoding_type=encoding)
-            uploads = await listed(face, "ListMultipartUploads", uploads="", max_uploads=most, encoding_type=encoding)
+            versions = await listed(rig, "ListObjectVersions", versions="", max_keys=most, encoding_type=encoding)
+            uploads = await listed(rig, "ListMultipartUploads", uploads="", max_uploads=most, encoding_type=encoding)
             assert versions["IsTruncated"] == uploads["IsTruncated"] == bool(following)
             marker = uploads.get("NextKeyMarker", "")  # botocore does not decode uploads
             assert versions.get("NextKeyMarker", "") == (unquote(marker) if encoding else marker) == following
             assert len(versions["Versions"]) == len(uploads["Uploads"]) == most
 
-    run(story)
+    run(steps)
 
 
 def test_a_list_has_the_bytes_that_s3_sends() -> None:
@@ -110,20 +110,20 @@ def test_a_list_has_the_bytes_that_s3_sends() -> None:
 
 
 def test_versions_and_markers_keep_their_order() -> None:
-    async def story(face: S3Rig) -> None:
-        await face.request("PUT", BUCKET, "versioning", xml.write(VersioningConfiguration("Enabled")))
+    async def steps(rig: S3Rig) -> None:
+        await rig.request("PUT", BUCKET, "versioning", xml.write(VersioningConfiguration("Enabled")))
         for method in ("PUT", "DELETE", "PUT"):
-            await face.request(method, f"{BUCKET}/k")
-        document = ET.fromstring((await face.request("GET", BUCKET, "versions")).body)
+            await rig.request(method, f"{BUCKET}/k")
+        document = ET.fromstring((await rig.request("GET", BUCKET, "versions")).body)
         assert [child.tag.rpartition("}")[2] for child in document][-3:] == ["Version", "DeleteMarker", "Version"]
 
-    run(story)
+    run(steps)
 
 
 @pytest.mark.parametrize("region, text", [("us-east-1", None), ("eu-west-1", "eu-west-1")])
 def test_a_bucket_has_its_region(region: str, text: str | None) -> None:
-    async def story(face: S3Rig) -> None:
-        await write_bucket(face.node, placeholder("other", 0, region), "etag")
-        assert ET.fromstring((await face.request("GET", "/other", "location")).body).text == text
+    async def steps(rig: S3Rig) -> None:
+        await write_bucket(rig.node, placeholder("other", 0, region), "etag")
+        assert ET.fromstring((await rig.request("GET", "/other", "location")).body).text == text
 
-    run(story)
+    run(steps)

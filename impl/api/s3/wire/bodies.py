@@ -16,7 +16,7 @@ from impl.node.interface import BodySource
 from impl.request_scope import reserve
 from impl.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 
-HASHED_AT_ONCE_BYTES: Final = 256 * 1024
+HASHED_INLINE_BYTES: Final = 256 * 1024
 """How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""
 
 PIECES_MAX: Final = 1024
@@ -123,7 +123,7 @@ class CheckedBody:
     async def _hash(self, piece: bytes) -> None:
         self._unhashed.append(piece)
         self._unhashed_bytes += len(piece)
-        if self._unhashed_bytes < HASHED_AT_ONCE_BYTES and len(self._unhashed) < PIECES_MAX:
+        if self._unhashed_bytes < HASHED_INLINE_BYTES and len(self._unhashed) < PIECES_MAX:
             return
         await self._hashed()
         pieces, self._unhashed, self._unhashed_bytes = self._unhashed, [], 0

@@ -85,7 +85,7 @@ def describe(error: Exception) -> ErrorDescription:
 
 
 def error_xml(error: Exception, resource: str, request_id: str, host_id: str = "") -> bytes:
-    """The body of an error answer. `resource` is the decoded path of the request."""
+    """The body of an error response. `resource` is the decoded path of the request."""
     reply = describe(error)
     elements = (
         ("Code", reply.code),

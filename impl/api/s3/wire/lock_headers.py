@@ -1,4 +1,4 @@
-"""The lock of a version in the headers of requests and answers. Pure."""
+"""The lock of a version in the headers of requests and responses. Pure."""
 
 from collections.abc import Mapping
 from typing import Final, cast, get_args

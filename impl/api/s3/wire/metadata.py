@@ -1,4 +1,4 @@
-"""Converts between request headers, the attributes stored in a head, and answer headers. Pure.
+"""Converts between request headers, the attributes stored in a head, and response headers. Pure.
 
 Attributes have the lower-case names of their headers, except the part sizes of an upload.
 """
@@ -175,7 +175,7 @@ def without_checksum(attributes: Attributes) -> Attributes:
 
 
 def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[str, str]]:
-    """The attributes as answer headers; for tags, only their number."""
+    """The attributes as response headers; for tags, only their number."""
     shown = attributes if with_checksum else without_checksum(attributes)
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()

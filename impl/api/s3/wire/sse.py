@@ -79,7 +79,7 @@ def check_repeated(headers: Mapping[str, str], used: Method | None) -> None:
 
 
 def response_headers(used: Method, headers: Mapping[str, str]) -> Pairs:
-    """What an answer says about the encryption of an object, for a request with these headers."""
+    """What a response says about the encryption of an object, for a request with these headers."""
     if used.mode == "customer":
         algorithm, _, md5 = CUSTOMER
         return tuple((name, headers[name]) for name in (algorithm, md5) if name in headers)

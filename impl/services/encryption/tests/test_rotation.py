@@ -1,4 +1,4 @@
-"""The races of a rotation, each at the worst moment. They are the twins of the spec KeyRotation, in the real code."""
+"""The races of a rotation, each at the worst moment. They are the mutants of the spec KeyRotation, in the real code."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -71,7 +71,7 @@ class Rig(NodeDouble):
 
     async def rotate(self) -> None:
         await self.begin("new", "old")
-        await self.rotation.look()
+        await self.rotation.run_pass()
 
     def read(self, path: str, secret: str = "new") -> bytes:
         """Read an object with one key alone, which the canary must find sufficient."""
@@ -116,7 +116,7 @@ def test_a_node_with_the_old_order_of_keys_cannot_undo_it(rig: Rig) -> None:
 def test_a_pass_retires_only_the_keys_that_it_looked_for(rig: Rig) -> None:
     rig.before_amend.append(lambda: rig.begin("newest", "new", "old"))
     asyncio.run(rig.rotate())
-    asyncio.run(rig.rotation.look())
+    asyncio.run(rig.rotation.run_pass())
     assert rig.read("a", "newest") == b"first"
 
 
@@ -128,7 +128,7 @@ def test_a_pass_that_fails_retires_nothing_and_is_resumed(rig: Rig) -> None:
     asyncio.run(rig.rotate())
     with pytest.raises(KeyUnavailable, match="the cluster uses"):
         rig.read("a")
-    asyncio.run(rig.rotation.look())
+    asyncio.run(rig.rotation.run_pass())
     assert rig.read("a") == b"first"
 
 
@@ -141,13 +141,13 @@ def test_paths_that_fail_are_named_and_keep_the_key_but_hold_up_no_other(
         asyncio.run(rig.upload(path, b"first"))
     rig.full = {"a", "b"}
     asyncio.run(rig.rotate())
-    asyncio.run(rig.rotation.look())
+    asyncio.run(rig.rotation.run_pass())
     assert (rig.rotation.resealed, rig.rotation.obstacles[0]) == (1, "'a': no space")
     for path in "ab":
         with pytest.raises(KeyUnavailable, match="the cluster uses"):
             rig.read("c")
         rig.full.remove(path)
-        asyncio.run(rig.rotation.look())
+        asyncio.run(rig.rotation.run_pass())
     assert {rig.read(path) for path in "abc"} == {b"first"} and not rig.rotation.obstacles
 
 
@@ -178,7 +178,7 @@ def test_what_a_tenant_writes_into_its_records_is_not_taken_for_a_secret(rig: Ri
 
 
 def test_a_change_whose_node_died_is_still_reported_after_many_versions_are_resealed(rig: Rig) -> None:
-    async def story() -> None:
+    async def steps() -> None:
         outboxes, head = Outboxes(rig), rig.heads["a"]
         write = partial(rig.write, "a", Stored(b"", (), 0, ""), condition=NO_CONDITION, content_type="", versioned=True)
         for number in range(RECENT_WRITES_MAX):
@@ -189,4 +189,4 @@ def test_a_change_whose_node_died_is_still_reported_after_many_versions_are_rese
         await rig.rotate()
         assert await outboxes.abandon("a", entry)
 
-    asyncio.run(story())
+    asyncio.run(steps())

@@ -112,7 +112,7 @@ def refused_twice(body: CheckedBody, error: type[Exception]) -> bool:
 @pytest.fixture(params=[1, 64, 1024 * 1024], autouse=True)
 def hashed_at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Hash on a thread at every byte, sometimes, or never."""
-    monkeypatch.setattr(bodies, "HASHED_AT_ONCE_BYTES", request.param)
+    monkeypatch.setattr(bodies, "HASHED_INLINE_BYTES", request.param)
 
 
 def patient(examples: int = 60) -> settings:

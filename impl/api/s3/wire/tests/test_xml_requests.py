@@ -148,12 +148,12 @@ def test_where_to_create_a_bucket_is_read() -> None:
 
 
 def test_a_bucket_needs_no_configuration_but_versioning_needs_a_status() -> None:
-    async def story(face: S3Rig) -> None:
-        assert (await face.request("PUT", "/other", body=b" \n")).status == 200
-        refused = await face.request("PUT", "/other", "versioning", b"<VersioningConfiguration/>")
+    async def steps(rig: S3Rig) -> None:
+        assert (await rig.request("PUT", "/other", body=b" \n")).status == 200
+        refused = await rig.request("PUT", "/other", "versioning", b"<VersioningConfiguration/>")
         assert refused.error == IllegalVersioningConfigurationException.code
 
-    run(story)
+    run(steps)
 
 
 MINE = Bucket("b", 0, "me", "us-east-1")
