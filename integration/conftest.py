@@ -1,17 +1,19 @@
-"""Clusters that the test modules of one process share."""
+"""Fixtures for all areas: clusters that the test modules of one process share, and a small disk."""
 
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import cache
+from pathlib import Path
 
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import S3Nodes, cluster
+from integration.support import presets
+from integration.support.cluster import Nodes, running
 
 
 @pytest.fixture(scope="session")
-def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., S3Nodes]]:
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Nodes]]:
     """Returns the cluster with this many nodes and these options, which starts on first use.
 
     Its tests must use buckets of their own, and must not stop or reconfigure a node.
@@ -19,9 +21,21 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callabl
     with ExitStack() as started:
 
         @cache
-        def shared(count: int, *options: str) -> S3Nodes:
-            nodes = cluster(tmp_path_factory.mktemp("shared"), count, *options)
+        def shared(count: int, *options: str) -> Nodes:
+            nodes = Nodes(tmp_path_factory.mktemp("shared"), count, preset=presets.S3, options=options)
             started.enter_context(running(nodes))
             return nodes
 
         yield shared
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """A file system of 12 MiB."""
+    directory = tmp_path / "small"
+    directory.mkdir()
+    mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", str(directory)], capture_output=True)
+    if mounted.returncode != 0:
+        pytest.skip(f"a small disk needs the right to mount: {mounted.stderr.decode().strip()}")
+    yield directory
+    subprocess.run(["umount", "-l", str(directory)], check=True)

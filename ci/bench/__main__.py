@@ -1,35 +1,35 @@
 """`python -m ci.bench [name...]` runs benchmarks one after the other; without a name, all of BENCHMARKS."""
 
-import importlib
+import pkgutil
 import sys
 
-BENCHMARKS = (
-    "checker",
-    "histories",
-    "certificate",
-    "server",
-    "engines",
-    "lists",
-    "memory",
-    "iam",
-    "catalog",
-    "encryption",
-    "erasure",
-    "grpc_and_spans",
-    "simulator",
-    "guided",
-    "shrinking",
-    "healing",
-    "archive",
-    "healing_cost",
-    "replacing",
-    "growth",
-    "tracing",
-    "alternatives",
-    "tombstones",
-    "volumes",
-    "log_tier",
-)
+BENCHMARKS = {
+    "checker": "checker:main",
+    "histories": "histories:main",
+    "conformance": "conformance:main",
+    "server": "server:main",
+    "engines": "engines:main",
+    "lists": "lists:main",
+    "memory": "features:memory",
+    "iam": "iam:main",
+    "catalog": "catalog:main",
+    "encryption": "features:encryption",
+    "erasure": "erasure:main",
+    "grpc_and_spans": "features:grpc_and_spans",
+    "simulator": "simulator:main",
+    "guided": "guided:main",
+    "shrinking": "shrinking:main",
+    "healing": "healing:main",
+    "archive": "archive:main",
+    "healing_cost": "healing:cost",
+    "replacing": "replacing:main",
+    "growth": "growth:main",
+    "tracing": "features:tracing",
+    "alternatives": "alternatives:main",
+    "tombstones": "tombstones:main",
+    "volumes": "volumes:main",
+    "log_tier": "log_tier:main",
+}
 
 
 def main(names: list[str]) -> int:
@@ -39,7 +39,7 @@ def main(names: list[str]) -> int:
         return 2
     for name in names or BENCHMARKS:
         print(f"\n{name}\n")
-        importlib.import_module(f"ci.bench.{name}").main()
+        pkgutil.resolve_name(f"ci.bench.{BENCHMARKS[name]}")()
     return 0
 
 

@@ -10,13 +10,14 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ci.bench.cluster import cpu_s
-from integration.lakehouse.test_engines import engine
-from integration.support.closed_nodes import ClosedNodes
-from integration.support.cluster import Reply, running
+from integration.support import presets
+from integration.support.clients import engine
+from integration.support.cluster import Nodes, Reply, running
+from integration.support.presets import Preset
 from tracegen.systems.amberio.features import appends
 
 TABLES = int(os.environ.get("BENCH_TABLES", "10000"))
@@ -25,7 +26,10 @@ COMMITS = 100
 DB = "/iceberg/v1/lake/namespaces/db"
 
 
-class _Node(ClosedNodes):
+@dataclass
+class _Node(Nodes):
+    preset: Preset = presets.CLOSED
+
     def send(self, method: str, target: str, body: object = b"") -> Reply:
         return self.ask_as("alice", method, target, body if isinstance(body, bytes) else json.dumps(body).encode())
 
@@ -36,10 +40,9 @@ class _Node(ClosedNodes):
 
     @contextmanager
     def measuring(self, what: str) -> Iterator[None]:
-        node = self.pid("n1")
-        began_s = cpu_s(node)
+        began_s = self.cpu_s()
         yield
-        print(f"{what}: {(cpu_s(node) - began_s) * 1000:.0f} ms of CPU time, in the node and its workers")
+        print(f"{what}: {(self.cpu_s() - began_s) * 1000:.0f} ms of CPU time, in the node and its workers")
 
 
 def main() -> None:

@@ -22,13 +22,13 @@ SAMPLE_S = 0.05
 
 
 @dataclass(frozen=True)
-class Target:
+class SpeedGoal:
     events: int
     seconds: float
     memory_gb: float | None
 
 
-TARGETS = (Target(10_000, 2.5, None), Target(100_000, 8.0, 0.8), Target(1_000_000, 40.0, 2.0))
+TARGETS = (SpeedGoal(10_000, 2.5, None), SpeedGoal(100_000, 8.0, 0.8), SpeedGoal(1_000_000, 40.0, 2.0))
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ci.bench import stores
 from ci.bench.load import Load, send_once
-from ci.bench.server import KIB, Row, keys, measure
+from ci.bench.server import KIB, CaseResult, keys, measure
 from impl.storage.engines import ENGINES
 
 SECONDS = 2
@@ -28,16 +28,16 @@ def main() -> None:
         print(f"| {case} | {' | '.join(_cell(each[case], rows[PEER][case]) for each in rows.values())} |")
 
 
-def _measured(engine: str) -> dict[str, Row]:
+def _measured(engine: str) -> dict[str, CaseResult]:
     with (
         tempfile.TemporaryDirectory() as home,
-        stores.amberio(Path(home), 1, limits="cache_bytes: 100000", engine=engine) as target,
+        stores.amberio(Path(home), 1, limits={"cache_bytes": 100_000}, more={"storage": {"engine": engine}}) as target,
     ):
         send_once(target.host, _WRITTEN)
         return {case: measure(target, load, SECONDS) for case, load in CASES.items()}
 
 
-def _cell(row: Row, peer: Row) -> str:
+def _cell(row: CaseResult, peer: CaseResult) -> str:
     measured = row.measured
     errors = f", {measured.errors} errors" if measured.errors else ""
     return f"{measured.per_s:,.0f} ({row.cpu_us / 1000:.2f} ms), {measured.per_s / peer.measured.per_s:.2f}×{errors}"

@@ -6,7 +6,6 @@ else may use it meanwhile.
 """
 
 import os
-import re
 import shutil
 import tempfile
 import time
@@ -36,23 +35,11 @@ REPAIRED = {
 
 
 @dataclass
-class Cluster(Nodes):
+class CodedNodes(Nodes):
     bodies: dict[str, object] = field(default_factory=dict)
 
     def sections(self) -> dict[str, object]:
         return {"bodies": {**self.bodies, "repair_bytes_per_s": 2**40}}
-
-    def cpu_s(self) -> float:
-        stats = (Path(f"/proc/{self.pid(node)}/stat").read_text().split() for node in self._processes)
-        return sum(int(stat[13]) + int(stat[14]) for stat in stats) / os.sysconf("SC_CLK_TCK")
-
-    def peak_mib(self) -> int:
-        statuses = (Path(f"/proc/{self.pid(node)}/status").read_text() for node in self._processes)
-        return max(int(re.findall(r"VmHWM:\s+(\d+)", status)[0]) for status in statuses) // 1024
-
-    def total(self, name: str) -> float:
-        texts = (self.ask(node, "GET", "/_metrics").body.decode() for node in self._processes)
-        return sum(float(re.findall(rf"^amberio_{name}_total (\S+)", text, re.M)[0]) for text in texts)
 
     def stored_bytes(self, node: str = "*") -> int:
         return sum(file.stat().st_size for file in (self.root / "disks").glob(f"{node}/slots/*/*/*[!p]"))
@@ -122,15 +109,17 @@ def _repair() -> None:
             nodes.fill(max(1, REPAIR_BYTES * k // OBJECT_BYTES))
             time.sleep(3)
             lost_bytes = nodes.stored_bytes("n1")
-            read, written = nodes.total("repair_read_bytes"), nodes.total("repair_written_bytes")
+            read, written = nodes.total("repair_read_bytes_total"), nodes.total("repair_written_bytes_total")
             nodes.kill("n1")
             shutil.rmtree(nodes.disk("n1"))
             began_s, cpu_s = time.monotonic(), nodes.cpu_s()
             nodes.start("n1")
-            wait_until(lambda: time.sleep(0.1) or nodes.stored_bytes("n1") >= lost_bytes, 3600)  # noqa: B023
+            wait_until(lambda: nodes.stored_bytes("n1") >= lost_bytes, timeout_s=3600, every_s=0.1)  # noqa: B023
             took_s, cpu_s = time.monotonic() - began_s, nodes.cpu_s() - cpu_s
             time.sleep(1)
-            ratio = (nodes.total("repair_read_bytes") - read) / (nodes.total("repair_written_bytes") - written)
+            ratio = (nodes.total("repair_read_bytes_total") - read) / (
+                nodes.total("repair_written_bytes_total") - written
+            )
             print(
                 f"| {name} | {lost_bytes / MIB:.0f} | {took_s:.1f} | {took_s * 10 * GIB / lost_bytes:.0f} "
                 f"| {ratio:.1f} | {cpu_s * GIB / lost_bytes:.0f} |"
@@ -138,8 +127,11 @@ def _repair() -> None:
 
 
 @contextmanager
-def _cluster(count: int, bodies: dict[str, object]) -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory() as directory, running(Cluster(Path(directory), count, bodies=bodies)) as nodes:
+def _cluster(count: int, bodies: dict[str, object]) -> Iterator[CodedNodes]:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        running(CodedNodes(Path(directory), count, bodies=bodies)) as nodes,
+    ):
         yield nodes
 
 

@@ -1,4 +1,4 @@
-"""What a request costs as objects, nodes, connections and buckets grow in number; and how soon a loss is got over.
+"""What a request costs as objects, nodes, connections and buckets grow in number; and the time to recover.
 
 `python -m ci.bench growth`. Costs are the CPU time of all nodes, which does not depend on how many cores they share.
 """
@@ -12,19 +12,19 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from ci.bench import cluster, stores
-from ci.bench.cluster import Target
+from ci.bench import stores
 from ci.bench.load import Load, send_once
 from ci.bench.server import keys, measure
 from impl.model import Applied, Ballot, Head, Register, slot_of
 from impl.storage.layout import DiskLayout
 from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT, SqlRow, row_of
+from integration.support.cluster import wait_until
 
 BODY_BYTES = 100
-AT_ONCE = 20_000
+BATCH_ROWS = 20_000
 SECONDS = 2
-MANY = "connections_max: 20000, connections_per_address_max: 20000, requests_max: 20000"
+MANY = dict.fromkeys(("connections_max", "connections_per_address_max", "requests_max"), 20_000)
 LIST = Load("GET", [f"{stores.BUCKET}?list-type=2"], connections=1)
 
 
@@ -42,17 +42,16 @@ def main() -> None:
 def _objects(home: Path, count: int) -> None:
     """The rows are written directly into the database, as the API would take a quarter of an hour."""
     targets = keys("objects", count)
-    fill(DiskLayout(home / "n1").database, [target[1:] for target in targets])
-    with stores.amberio(home, 1, limits="cache_bytes: 100000") as target:  # so that all reads come from SQLite
+    fill(DiskLayout(home / "disks/n1").database, [target[1:] for target in targets])
+    with stores.amberio(home, 1, limits={"cache_bytes": 100_000}) as target:  # so that all reads come from SQLite
         time.sleep(count / 200_000)  # until the digests of its slots are counted
         _print_costs(f"{count:,} objects", target, random.sample(targets, min(count, 20_000)))
-        (process,) = target.processes
-        peak_mib = target.peak_mib()
-        process.kill()
-        process.wait()
+        nodes, peak_mib = target.nodes, target.peak_mib()
+        nodes.kill("n1")
         began_s = time.perf_counter()
-        with cluster.running([process.args], [f"{target.base}{targets[0]}"]):
-            print(f"  peak {peak_mib:.0f} MiB; first GET {time.perf_counter() - began_s:.2f} s after kill -9")
+        nodes.start()
+        wait_until(lambda: nodes.get("n1", targets[0][1:]).status == 200)
+        print(f"  peak {peak_mib:.0f} MiB; first GET {time.perf_counter() - began_s:.2f} s after kill -9")
 
 
 def _nodes(home: Path, count: int) -> None:
@@ -62,9 +61,9 @@ def _nodes(home: Path, count: int) -> None:
         _print_costs(target.name, target, written.targets)
         cpu_s = target.cpu_s()
         time.sleep(SECONDS)
-        print(f"  at rest, each node takes {(target.cpu_s() - cpu_s) / SECONDS / count:.1%} of a core")
+        print(f"  idle, each node takes {(target.cpu_s() - cpu_s) / SECONDS / count:.1%} of a core")
         if count == 3:
-            target.processes[-1].kill()
+            target.nodes.kill("n3")
             after = send_once(target.host, Load("PUT", written.targets[:100], BODY_BYTES, connections=1))
             print(f"  the slowest of 100 PUTs right after kill -9 of another node: {after.p99_ms:.0f} ms")
 
@@ -80,31 +79,31 @@ def _clients(home: Path) -> None:
             print(f"{connections:,} connections, {count} buckets: GET {cost}")
 
 
-def _print_costs(what: str, target: Target, targets: Sequence[str]) -> None:
+def _print_costs(what: str, target: stores.S3Store, targets: Sequence[str]) -> None:
     loads = {"GET": Load("GET", targets), "LIST": LIST, "PUT": Load("PUT", targets, BODY_BYTES)}
     print(f"{what}: {', '.join(f'{name} {_cost(target, load, SECONDS)}' for name, load in loads.items())}")
 
 
-def _cost(target: Target, load: Load, seconds: int) -> str:
+def _cost(target: stores.S3Store, load: Load, seconds: int) -> str:
     row = measure(target, load, seconds)
     return f"{row.cpu_us:,.0f} µs" + (f" ({row.measured.errors} errors)" if row.measured.errors else "")
 
 
-def fill(file: Path, paths: list[str]) -> None:
-    """Make a database with a small object at each path."""
-    file.parent.mkdir(parents=True)
+def fill(file: Path, paths: list[str], body: bytes | None = bytes(BODY_BYTES)) -> None:
+    """Write an object at each path into a database; without a body, a tombstone."""
+    file.parent.mkdir(parents=True, exist_ok=True)
     connection = database.open_database(file, is_fsynced=False)
-    body = bytes(BODY_BYTES)
-    etag = hashlib.sha256(body).hexdigest()[:32]
-    for first in range(0, len(paths), AT_ONCE):
-        rows = [row(path, body, etag) for path in paths[first : first + AT_ONCE]]
+    etag = None if body is None else hashlib.sha256(body).hexdigest()[:32]
+    for first in range(0, len(paths), BATCH_ROWS):
+        rows = [row(path, body, etag) for path in paths[first : first + BATCH_ROWS]]
         database.commit(connection, partial(connection.executemany, PUT, rows))
         database.copy_back(connection)
     connection.close()
 
 
-def row(path: str, body: bytes, etag: str) -> SqlRow:
-    """The row of an object that was written once."""
-    recent = (Applied(f"write-{path}", 1, etag, len(body), False),)
-    head = Head(1, False, etag, len(body), "application/octet-stream", 1_700_000_000_000, body, (), recent)
-    return row_of(path, slot_of(path), Register(Ballot(2, "n1"), Ballot(0, "n1"), head))
+def row(path: str, body: bytes | None, etag: str | None) -> SqlRow:
+    """The row of an object that was written or deleted once."""
+    is_deleted, size_bytes, now_ms = body is None, len(body or b""), int(time.time() * 1000)
+    recent = (Applied(f"write-{path}", 1, etag, size_bytes, is_deleted),)
+    head = Head(1, is_deleted, etag, size_bytes, "application/octet-stream", now_ms, body, (), recent)
+    return row_of(path, slot_of(path), Register(Ballot(3, "n1"), Ballot(2, "n1"), head))

@@ -1,90 +1,76 @@
-"""How soon a node that was away catches up, by comparing heads slot by slot and adopting them, on an otherwise idle
-cluster.
+"""Anti-entropy on three nodes: how soon a node that was down catches up, and what that costs clients.
 
-`python -m ci.bench healing`. The baseline in the same run is the writing itself: the time in which the other two nodes
-wrote the objects that the third one then adopts. Everything shares this machine's cores, and fsync is on.
+Everything shares this machine's cores, and fsync is on. Times include the start of the node's process.
 """
 
 import asyncio
-import contextlib
-import signal
-import subprocess
-import sys
-import tempfile
+import statistics
 import time
-import urllib.request
-from pathlib import Path
+from collections.abc import Callable, Iterator
+from itertools import count
 
-from ci.bench import cluster
-from tracegen.backends.spawning import free_ports
+from ci.bench.load import native_client, put_blobs
+from integration.support.cluster import Nodes, temporary, wait_until
 
 OBJECTS = 10_000
 BODY_BYTES = 4096
 CONNECTIONS = 16
 TIMEOUT_S = 300.0
-HEALED = "amberio_healing_healed_total "
+ROUNDS = 3
+CLIENTS = 8
+BASELINE_S = 8.0
+PAUSE_S = 2.0
+KEYS = 500
 
 
 def main() -> None:
-    """Print how long the writing took, and how long the catching up."""
-    with tempfile.TemporaryDirectory() as directory:
-        ports = free_ports(3)
-        config = configured(Path(directory), ports)
-        commands = [
-            [sys.executable, "-m", "impl.server", "--config", str(config), "--node", f"n{number}"]
-            for number in (1, 2, 3)
-        ]
-        urls = [f"http://127.0.0.1:{port}" for port in ports]
-        with cluster.running(commands, [f"{url}/_/api/v1/healthz" for url in urls]) as processes:
-            processes[2].send_signal(signal.SIGTERM)
-            processes[2].wait(30)
-            wrote_s = asyncio.run(write(ports[:2]))
-            back = subprocess.Popen(commands[2], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            try:
-                healed_s = _until_healed(urls[2])
-            finally:
-                back.kill()
-                back.wait(30)
-    print(f"{OBJECTS:,} objects of {BODY_BYTES} bytes, 3 nodes, one away while they were written\n")
-    print(f"written in {wrote_s:.1f} s; from the start of the process that was away, adopted in {healed_s:.1f} s")
+    """Print the time to catch up on an idle cluster. The baseline is the time in which the objects were written."""
+    with temporary(3) as nodes:
+        wrote_s = _write_without_n3(nodes, "away")
+        began_s = time.perf_counter()
+        _heal_n3(nodes)
+        healed_s = time.perf_counter() - began_s
+    print(f"{OBJECTS:,} objects of {BODY_BYTES} bytes: written in {wrote_s:.1f} s, healed in {healed_s:.1f} s")
     print(f"catching up takes {healed_s / wrote_s:.2f} of the writing")
 
 
-def configured(directory: Path, ports: list[int]) -> Path:
-    """Write the configuration of a cluster with a node on each port, and with its data in the directory."""
-    listed = "".join(
-        f'    - {{node_id: n{number}, bind_addr: "127.0.0.1:{port}", disks: [{{path: "{directory / str(number)}"}}]}}\n'
-        for number, port in enumerate(ports, start=1)
-    )
-    config = directory / "config.yaml"
-    config.write_text(
-        f"initial_cluster:\n  nodes:\n{listed}auth: {{cluster_secret: benchmark-secret}}\nlogging: {{level: warning}}\n"
-        "native: {anonymous: true}\nmonitoring: {anonymous: [healthz, metrics]}\nlimits: {lame_duck_s: 0}\n"
-    )
-    config.chmod(0o600)
-    return config
+def cost() -> None:
+    """Print the throughput of clients at n1 and n2, in rounds that alternate between a healthy and a healing n3."""
+    baseline, healing = [], []
+    with temporary(3) as nodes:
+        for number in range(ROUNDS):
+            time.sleep(PAUSE_S)
+            baseline.append(asyncio.run(_throughput(nodes, lambda: time.sleep(BASELINE_S))))
+            _write_without_n3(nodes, f"away{number}")
+            began_s = time.perf_counter()
+            healing.append(asyncio.run(_throughput(nodes, lambda: _heal_n3(nodes))))
+            took_s = time.perf_counter() - began_s
+            print(f"{baseline[-1]:,.0f}/s; {healing[-1]:,.0f}/s while {OBJECTS:,} objects heal in {took_s:.0f} s")
+    print(f"throughput while a node heals: {statistics.median(healing) / statistics.median(baseline):.2f} of the usual")
 
 
-async def write(ports: list[int], prefix: str = "away") -> float:
-    """Write all objects, and return how long it took, in seconds."""
-    began_s = time.perf_counter()
-    shares = ((ports[at % len(ports)], range(at, OBJECTS, CONNECTIONS)) for at in range(CONNECTIONS))
-    await asyncio.gather(*(cluster.put_blobs(port, prefix, share, BODY_BYTES) for port, share in shares))
-    return time.perf_counter() - began_s
+def _write_without_n3(nodes: Nodes, prefix: str) -> float:
+    nodes.stop("n3")
+    return put_blobs([nodes.ports["n1"], nodes.ports["n2"]] * (CONNECTIONS // 2), prefix, range(OBJECTS), BODY_BYTES)
 
 
-def _until_healed(url: str) -> float:
-    began_s = time.perf_counter()
-    while True:
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"{url}/_metrics", timeout=10) as response:
-            lines = response.read().decode().splitlines()
-            healed = next((float(line.removeprefix(HEALED)) for line in lines if line.startswith(HEALED)), 0.0)
-            if healed >= OBJECTS:
-                return time.perf_counter() - began_s
-        if time.perf_counter() - began_s > TIMEOUT_S:
-            raise SystemExit(f"bench: not healed in {TIMEOUT_S:.0f} s")
-        time.sleep(0.1)
+def _heal_n3(nodes: Nodes) -> None:
+    nodes.start("n3")
+    wait_until(lambda: nodes.total("healing_healed_total", "n3") >= OBJECTS, timeout_s=TIMEOUT_S, every_s=0.2)
 
 
-if __name__ == "__main__":
-    main()
+async def _throughput(nodes: Nodes, during: Callable[[], None]) -> float:
+    """Requests per second while `during` runs. Each client repeats one write and three reads."""
+    sent, began_s = count(), time.perf_counter()
+    period = asyncio.create_task(asyncio.to_thread(during))
+
+    def requests(client: int) -> Iterator[tuple[str, bytes]]:
+        for number in count():
+            if period.done():
+                return
+            next(sent)
+            yield f"fore/{client}/{number // 4 % KEYS}", b"" if number % 4 else bytes(1024)
+
+    clients = (native_client(nodes.ports[nodes.names[client % 2]], requests(client)) for client in range(CLIENTS))
+    await asyncio.gather(period, *clients)
+    return next(sent) / (time.perf_counter() - began_s)

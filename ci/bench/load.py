@@ -1,5 +1,6 @@
-"""S3 load from wrk. Every request is signed before the clock starts, so that the client is not the bottleneck."""
+"""Load generators. S3 requests for wrk are signed before the clock starts, so the client is not the bottleneck."""
 
+import asyncio
 import hashlib
 import hmac
 import http.client
@@ -9,12 +10,14 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
+
+from integration.support.cluster import BLOBS
 
 KEY_ID = "GK" + "0123456789ab" * 2
 SECRET = "0123456789abcdef" * 4
@@ -115,6 +118,31 @@ def send_once(host: str, load: Load) -> Measured:
     return Measured(
         count, count / (time.perf_counter() - began_s), times_ms[count // 2], times_ms[count * 99 // 100], 0
     )
+
+
+async def native_client(port: int, requests: Iterable[tuple[str, bytes]]) -> None:
+    """On one connection to the native API, PUT each path that has a body and GET the others. Failed PUTs are fatal."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    with closing(writer):
+        for path, body in requests:
+            line = f"{'PUT' if body else 'GET'} {BLOBS}/{path} HTTP/1.1"
+            writer.write(f"{line}\r\nHost: bench\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+            response = await reader.readuntil(b"\r\n\r\n")
+            if body and not response.startswith(b"HTTP/1.1 20"):
+                raise SystemExit(f"bench: PUT got {response.decode()}")
+            await reader.readexactly(int(re.findall(rb"(?i)content-length: *(\d+)", response)[0]))
+
+
+def put_blobs(ports: Sequence[int], prefix: str, numbers: Iterable[int], body_bytes: int) -> float:
+    """Write the objects `prefix`/number, with one connection for each entry of `ports`. Returns the seconds taken."""
+    requests = ((f"{prefix}/{number}", bytes(body_bytes)) for number in numbers)
+
+    async def write() -> None:
+        await asyncio.gather(*(native_client(port, requests) for port in ports))
+
+    began_s = time.perf_counter()
+    asyncio.run(write())
+    return time.perf_counter() - began_s
 
 
 def signed(host: str, method: str, target: str) -> dict[str, str]:

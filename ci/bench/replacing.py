@@ -1,22 +1,20 @@
 """How long it takes to replace a dead node of three, and what clients notice.
 
 `python -m ci.bench replacing`; OBJECTS in the environment sets their number. All nodes share this machine, and fsync is
-on. The time includes verifying all copies. Then the new node is replaced in turn, beside writers that never rest. That
+on. The time includes verifying all copies. Then the new node is replaced in turn, beside writers that never idle. That
 move is paused and resumed several times, so that other load on the machine affects both alike.
 """
 
-import asyncio
 import os
 import statistics
-import tempfile
 import time
 from collections.abc import Iterator
 from itertools import count
-from pathlib import Path
 
-from ci.bench.cluster import put_blobs
-from integration.support.changing import Changing, under_load
-from integration.support.cluster import running
+from ci.bench.load import put_blobs
+from integration.support import presets
+from integration.support.cluster import Nodes, temporary
+from integration.support.load import under_load
 
 OBJECTS = int(os.environ.get("OBJECTS", "100000"))
 CONNECTIONS = 16
@@ -28,22 +26,22 @@ TURN_S = 2.0
 
 def main() -> None:
     """Print the time, the nodes' CPU time, the latency of a light client, and the throughput of busy ones."""
-    with tempfile.TemporaryDirectory() as directory, running(Changing(Path(directory), 3)) as nodes:
-        asyncio.run(_fill(nodes.ports["n1"]))
+    with temporary(3, preset=presets.ADMINISTERED) as nodes:
+        put_blobs([nodes.ports["n1"]] * CONNECTIONS, "kept", range(OBJECTS), 4096)
         _beside_a_light_client(nodes)
         _beside_busy_clients(nodes)
 
 
-def _beside_a_light_client(nodes: Changing) -> None:
+def _beside_a_light_client(nodes: Nodes) -> None:
     _replace_paused(nodes, "n3", "n4")
     with under_load(nodes, ("n1", "n2"), THINK_S) as before:
         time.sleep(QUIET_S)
-    began_s, cpu_s = time.monotonic(), _cpu_s(nodes)
+    began_s, cpu_s = time.monotonic(), nodes.cpu_s()
     with under_load(nodes, ("n1", "n2"), THINK_S) as during:
         _set_paused(nodes, is_paused=False)
         while not nodes.request("GET /_admin/v1/membership").json["is_finalized"]:
             time.sleep(1)
-    print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {_cpu_s(nodes) - cpu_s:.1f} CPU-s")
+    print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {nodes.cpu_s() - cpu_s:.1f} CPU-s")
     with under_load(nodes, ("n1", "n2"), THINK_S) as after:
         time.sleep(QUIET_S)
     for name, took_s in (("before, on two replicas", before), ("during", during), ("after, on three", after)):
@@ -52,7 +50,7 @@ def _beside_a_light_client(nodes: Changing) -> None:
     print(f"p99 during / before: {_p99(during) / _p99(before):.1f}; during / after: {_p99(during) / _p99(after):.1f}")
 
 
-def _beside_busy_clients(nodes: Changing) -> None:
+def _beside_busy_clients(nodes: Nodes) -> None:
     _replace_paused(nodes, "n4", "n5")
     _set_paused(nodes, is_paused=False)
     while not (copied := _copied(nodes)):
@@ -60,7 +58,7 @@ def _beside_busy_clients(nodes: Changing) -> None:
     numbers, written = count(), {True: 0, False: 0}
     for is_paused in (True, False, False, True) * (TURNS // 2):
         _set_paused(nodes, is_paused=is_paused)
-        written[is_paused] += asyncio.run(_write_for(nodes.ports["n1"], numbers))
+        written[is_paused] += _write_for(nodes.ports["n1"], numbers)
     paused, moving = (written[is_paused] / (TURNS * TURN_S) for is_paused in (True, False))
     if not nodes.request("GET /_admin/v1/membership").json["slots_moving"]:
         raise SystemExit("bench: the second move has ended too soon; use more OBJECTS")
@@ -70,30 +68,26 @@ def _beside_busy_clients(nodes: Changing) -> None:
     )
 
 
-def _copied(nodes: Changing) -> int:
+def _copied(nodes: Nodes) -> int:
     """How many paths the newest member has copied."""
     progress = nodes.request("GET /_admin/v1/membership").json["members"][-1]["progress"]
     return int(progress["paths"]) if progress else 0
 
 
-def _replace_paused(nodes: Changing, old: str, new: str) -> None:
+def _replace_paused(nodes: Nodes, old: str, new: str) -> None:
     nodes.kill(old)
     _set_paused(nodes, is_paused=True)
     nodes.json("members", "replace", old, new, "--address", nodes.address(new), "--dead")
     nodes.start(new)
 
 
-def _set_paused(nodes: Changing, *, is_paused: bool) -> None:
+def _set_paused(nodes: Nodes, *, is_paused: bool) -> None:
     """Not by the command, whose start would take a core from the nodes."""
     reply = nodes.request("PUT /_admin/v1/membership/pace", b'{"is_paused": %s}' % str(is_paused).lower().encode())
     assert reply.status == 200, reply
 
 
-async def _fill(port: int) -> None:
-    await asyncio.gather(*(put_blobs(port, "kept", range(at, OBJECTS, CONNECTIONS), 4096) for at in range(CONNECTIONS)))
-
-
-async def _write_for(port: int, numbers: Iterator[int]) -> int:
+def _write_for(port: int, numbers: Iterator[int]) -> int:
     """How many objects the writers create in one turn."""
     first, end_s = next(numbers), time.monotonic() + TURN_S
 
@@ -101,14 +95,9 @@ async def _write_for(port: int, numbers: Iterator[int]) -> int:
         while time.monotonic() < end_s:
             yield next(numbers)
 
-    await asyncio.gather(*(put_blobs(port, "written", until_the_end(), 4096) for _ in range(CONNECTIONS)))
+    put_blobs([port] * CONNECTIONS, "written", until_the_end(), 4096)
     return next(numbers) - first - 1
 
 
 def _p99(took_s: list[float]) -> float:
     return statistics.quantiles(took_s, n=100, method="inclusive")[98]
-
-
-def _cpu_s(nodes: Changing) -> float:
-    stats = (Path(f"/proc/{nodes.pid(node)}/stat").read_text().split() for node in ("n1", "n2", "n4"))
-    return sum(int(stat[13]) + int(stat[14]) for stat in stats) / os.sysconf("SC_CLK_TCK")

@@ -18,7 +18,6 @@ from typing import Annotated
 import typer
 
 from ci.bench import stores
-from ci.bench.cluster import Target
 from ci.bench.load import Load, Measured, send_once, wrk
 
 KIB, MIB = 1024, 1024 * 1024
@@ -45,7 +44,7 @@ class Case:
 
 
 @dataclass(frozen=True)
-class Row:
+class CaseResult:
     """`cpu_us` and `commits` are those of all the store's processes, per request; `peak_mib` is its largest one's."""
 
     store: str
@@ -91,7 +90,7 @@ def main(
 ) -> None:
     """Measure each store, and print a table in Markdown."""
     wanted = [case for case in cases() if not only or any(word in case.name for word in only)]
-    rows: dict[str, dict[str, Row]] = {case.name: {} for case in wanted}
+    rows: dict[str, dict[str, CaseResult]] = {case.name: {} for case in wanted}
     for name in store or STORES:
         if name in PROGRAMS and shutil.which(PROGRAMS[name]) is None:
             print(f"Left out: {PROGRAMS[name]} is not installed; try make bench-peers.\n")
@@ -104,18 +103,18 @@ def main(
     print(f"\nOne core hashes {_md5_mib_s():,.0f} MiB a second with MD5, which bounds a large PUT.")
 
 
-def measure(target: Target, load: Load, seconds: int) -> Row:
+def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
     """Run one load. Objects can be deleted only once, and wrk is slow to make large bodies: these are sent once."""
-    cpu_s, commits = target.cpu_s(), target.commits()[0]
+    cpu_s, commits = target.cpu_s(), target.commits()
     is_once = load.method == "DELETE" or load.body_bytes > MIB
     measured = send_once(target.host, load) if is_once else wrk(target.host, load, seconds)
     requests = max(measured.requests, 1)
     cpu_us = (target.cpu_s() - cpu_s) / requests * 1e6
-    each = (target.commits()[0] - commits) / requests if target.metrics else None
-    return Row(target.name, measured, cpu_us, each, target.peak_mib())
+    each = (target.commits() - commits) / requests if target.nodes else None
+    return CaseResult(target.name, measured, cpu_us, each, target.peak_mib())
 
 
-def _rows(target: Target, wanted: Sequence[Case], seconds: int) -> Iterator[Row]:
+def _rows(target: stores.S3Store, wanted: Sequence[Case], seconds: int) -> Iterator[CaseResult]:
     written: list[Load] = []
     for case in wanted:
         if case.needs is not None and case.needs not in written:
@@ -131,7 +130,7 @@ def _md5_mib_s() -> float:
     return 64 / (time.process_time() - began_s)
 
 
-def _print(rows: dict[str, dict[str, Row]]) -> None:
+def _print(rows: dict[str, dict[str, CaseResult]]) -> None:
     print("| request | store | a second | × peer | p50 ms | p99 ms | CPU µs | commits | peak MiB | errors |")
     print("|---|---|" + "--:|" * 8)
     for case, by_store in rows.items():

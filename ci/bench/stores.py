@@ -3,18 +3,21 @@
 Garage and Ceph are taken from the PATH; `make bench-peers` installs them where it can.
 """
 
-import json
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from ci.bench import cluster
-from ci.bench.cluster import Target, running
+import urllib3
+
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once
+from integration.support.cluster import START_S, Nodes, cpu_s, peak_mib, running
+from integration.support.presets import Preset
 from tracegen.backends.spawning import free_ports
 
 BUCKET = "/bench"
@@ -55,36 +58,53 @@ rgw frontends = beast endpoint=127.0.0.1:{s3} tcp_nodelay=1
 """
 
 
-@contextmanager
-def amberio(
-    home: Path, nodes: int, *, trace: bool = False, limits: str = "", engine: str = "sqlite"
-) -> Iterator[Target]:
-    home.mkdir(parents=True, exist_ok=True)
-    keys = home / "keys.yaml"
-    keys.touch(0o600)
-    keys.write_text(json.dumps({"keys": [{"access_key_id": KEY_ID, "secret": SECRET}]}))
-    with cluster.amberio(
-        nodes,
-        home,
-        trace=trace,
-        limits=limits,
-        more=f's3: {{credentials_file: "{keys}"}}\nstorage: {{engine: {engine}}}\n',
-    ) as target:
-        yield _with_bucket(target)
+@dataclass
+class S3Store:
+    """A running store. `nodes` is its cluster, if it is ours."""
+
+    name: str
+    url: str
+    processes: Iterable[subprocess.Popen[bytes]]
+    nodes: Nodes | None = None
+
+    @property
+    def host(self) -> str:
+        return self.url.removeprefix("http://")
+
+    def cpu_s(self) -> float:
+        """The CPU time of all its processes so far."""
+        return sum(cpu_s(process.pid) for process in self.processes)
+
+    def peak_mib(self) -> float:
+        """The highest peak memory of any of its processes."""
+        return max(peak_mib(process.pid) for process in self.processes)
+
+    def commits(self) -> float:
+        """COMMITs so far on all nodes; 0 for other stores."""
+        return self.nodes.total("commit_seconds_count") if self.nodes else 0
 
 
 @contextmanager
-def moto(home: Path) -> Iterator[Target]:
+def amberio(home: Path, nodes: int, **fields: Any) -> Iterator[S3Store]:
+    """A cluster with these fields of `Nodes`."""
+    key = {"access_key_id": KEY_ID, "secret": SECRET}
+    with running(Nodes(home, nodes, preset=Preset((key,)), **fields)) as cluster:
+        name = f"{nodes} node{'s' if nodes > 1 else ''}{' traced' if cluster.trace else ''}"
+        yield _with_bucket(S3Store(name, cluster.url(), cluster.processes.values(), cluster))
+
+
+@contextmanager
+def moto(home: Path) -> Iterator[S3Store]:
     """moto's server, which keeps everything in memory, and verifies no signature."""
     (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}"
     command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
-    with running([command], [f"{url}/moto-api/"]) as processes:
-        yield _with_bucket(Target("moto", url, processes, []))
+    with daemons([command], [f"{url}/moto-api/"]) as processes:
+        yield _with_bucket(S3Store("moto", url, processes))
 
 
 @contextmanager
-def garage(home: Path) -> Iterator[Target]:
+def garage(home: Path) -> Iterator[S3Store]:
     """Three nodes with three replicas."""
     ports = free_ports(6)
     commands = []
@@ -92,7 +112,7 @@ def garage(home: Path) -> Iterator[Target]:
         config = home / f"{s3}.toml"
         config.write_text(_GARAGE.format(home=home / str(s3), rpc=rpc, s3=s3, secret=SECRET, region=REGION))
         commands.append(["env", "RUST_LOG=error", "garage", "-c", str(config)])
-    with running([[*command, "server"] for command in commands], []) as processes:
+    with daemons([[*command, "server"] for command in commands], []) as processes:
         first = commands[0]
         for zone, command in enumerate(commands):
             node = _run(*command, "node", "id", "--quiet")
@@ -102,11 +122,11 @@ def garage(home: Path) -> Iterator[Target]:
         _run(*first, "layout", "apply", "--version", "1")
         _run(*first, "key", "import", "--yes", KEY_ID, SECRET)
         _run(*first, "key", "allow", "--create-bucket", KEY_ID)
-        yield _with_bucket(Target("Garage", f"http://127.0.0.1:{ports[0]}", processes, []))
+        yield _with_bucket(S3Store("Garage", f"http://127.0.0.1:{ports[0]}", processes))
 
 
 @contextmanager
-def rgw(home: Path) -> Iterator[Target]:
+def rgw(home: Path) -> Iterator[S3Store]:
     """The smallest Ceph: a monitor, one OSD with BlueStore in a file, and the gateway."""
     monitor, s3 = free_ports(2)
     url, osd_id, config = f"http://127.0.0.1:{s3}", str(uuid.uuid4()), ("-c", str(home / "ceph.conf"))
@@ -116,25 +136,39 @@ def rgw(home: Path) -> Iterator[Target]:
     with ExitStack() as stack:
         _run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", f"[v2:127.0.0.1:{monitor}]", f"{home}/map")
         _run("ceph-mon", *config, "-i", "a", "--mkfs", "--monmap", f"{home}/map")
-        processes = list(stack.enter_context(running([["ceph-mon", *config, "-i", "a", "-f"]], [])))
+        processes = list(stack.enter_context(daemons([["ceph-mon", *config, "-i", "a", "-f"]], [])))
         _run("ceph", *config, "osd", "new", osd_id)
         _run("ceph-osd", *config, "-i", "0", "--mkfs", "--osd-uuid", osd_id)
-        processes += stack.enter_context(running([["ceph-osd", *config, "-i", "0", "-f"]], []))
+        processes += stack.enter_context(daemons([["ceph-osd", *config, "-i", "0", "-f"]], []))
         user = ("--uid=bench", "--display-name=bench", f"--access-key={KEY_ID}", f"--secret={SECRET}")
         _run("radosgw-admin", *config, "user", "create", *user)
-        processes += stack.enter_context(running([["radosgw", *config, "-f"]], [url]))
-        yield _with_bucket(Target("Ceph RGW", url, processes, []))
+        processes += stack.enter_context(daemons([["radosgw", *config, "-f"]], [url]))
+        yield _with_bucket(S3Store("Ceph RGW", url, processes))
 
 
-def _with_bucket(target: Target) -> Target:
+@contextmanager
+def daemons(commands: list[list[str]], ready: list[str]) -> Iterator[list[subprocess.Popen[bytes]]]:
+    """Run the servers of another store, and wait until the URLs in `ready` respond."""
+    processes = [subprocess.Popen(each, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for each in commands]
+    try:
+        for url in ready:
+            urllib3.request("GET", url, retries=urllib3.Retry(int(10 * START_S), backoff_factor=1, backoff_max=0.1))
+        yield processes
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+def _with_bucket(target: S3Store) -> S3Store:
     send_once(target.host, Load("PUT", [BUCKET]))
     return target
 
 
 def _run(*command: str) -> str:
     """The output of a command, which is repeated while the servers that it talks to are starting."""
-    end_s = time.monotonic() + cluster.START_S
-    while (ended := subprocess.run(command, capture_output=True, text=True, timeout=2 * cluster.START_S)).returncode:
+    end_s = time.monotonic() + START_S
+    while (ended := subprocess.run(command, capture_output=True, text=True, timeout=2 * START_S)).returncode:
         if time.monotonic() > end_s:
             raise SystemExit(f"bench: {' '.join(command)} failed: {ended.stderr[-1000:]}")
         time.sleep(0.3)

@@ -5,34 +5,23 @@ S3; the first page is requested as soon as the last delete is answered. For a th
 written into the databases, so that no node has learned that they are chosen, as after an upgrade.
 """
 
-import subprocess
-import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
+from itertools import product
 from typing import Any, Final
 
-import boto3
-from botocore import UNSIGNED
-from botocore.config import Config
-
-from ci.bench import cluster
-from impl.model import Applied, Ballot, Head, Register, slot_of
+from ci.bench.growth import fill
 from impl.storage.layout import DiskLayout
-from impl.storage.sqlite import database
-from impl.storage.sqlite.rows import PUT, SqlRow, row_of
+from integration.support import presets
+from integration.support.cluster import temporary
 
 DELETED: Final = 120_000
 LIVE: Final = 7
-AT_ONCE: Final = 20_000
 BATCH: Final = 1000
 CLIENTS: Final = 4
 TRIES: Final = 5
 TIMEOUT_S: Final = 600.0
-NODES: Final = ("n1", "n2", "n3")
 PLAIN: Final = "plain"
 QUEUE: Final = "queue"
 UPGRADED: Final = "upgraded"
@@ -40,32 +29,21 @@ UPGRADED: Final = "upgraded"
 
 def main() -> None:
     """Print how long a page and DeleteBucket take in each bucket, and the ratios."""
-    with tempfile.TemporaryDirectory() as directory:
-        root = Path(directory)
-        with cluster.amberio(3, root, more="s3: {anonymous: true}\n") as target:
-            url = target.base.partition("/_/")[0]
-            s3 = _client(url)
-            for bucket in (PLAIN, QUEUE, UPGRADED):
-                s3.create_bucket(Bucket=bucket)
-                for key in _live():
-                    s3.put_object(Bucket=bucket, Key=key, Body=b"x")
-        for node in NODES:
-            _fill(DiskLayout(root / node).database)
-        commands = [
-            [sys.executable, "-m", "impl.server", "--config", str(root / "config.yaml"), "--node", node]
-            for node in NODES
-        ]
-        with cluster.running(commands, [f"{url}/_/api/v1/healthz"]) as processes:
-            _measure(s3, processes)
+    with temporary(3, preset=presets.S3) as nodes:
+        s3 = nodes.client(read_timeout=TIMEOUT_S)
+        for bucket in (PLAIN, QUEUE, UPGRADED):
+            s3.create_bucket(Bucket=bucket)
+            for key in _live():
+                s3.put_object(Bucket=bucket, Key=key, Body=b"x")
+        for node in nodes.names:
+            nodes.stop(node)
+        for node, (bucket, body) in product(nodes.names, ((QUEUE, b""), (UPGRADED, None))):
+            fill(DiskLayout(nodes.disk(node)).database, [f"{bucket}/{_key(number)}" for number in range(DELETED)], body)
+        nodes.start()
+        _measure(s3)
 
 
-def _client(url: str) -> Any:
-    config = Config(signature_version=UNSIGNED, read_timeout=600, retries={"max_attempts": 0})
-    return boto3.client("s3", endpoint_url=url, region_name="us-east-1", config=config)
-
-
-def _measure(s3: Any, processes: list[subprocess.Popen[bytes]]) -> None:
-    time.sleep(1.0)  # until the nodes have connected to each other
+def _measure(s3: Any) -> None:
     plain_s = min(_page_s(s3, PLAIN) for _ in range(TRIES))
     print(f"{LIVE} live keys: {1000 * plain_s:.1f} ms a page")
     upgraded_s = _page_s(s3, UPGRADED)
@@ -130,32 +108,3 @@ def _live() -> list[str]:
 
 def _key(number: int) -> str:
     return f"{number:08}"
-
-
-def _fill(file: Path) -> None:
-    connection = database.open_database(file, is_fsynced=False)
-    for rows in _rows():
-        write: Callable[[], None] = lambda rows=rows: connection.executemany(PUT, rows)  # noqa: E731
-        database.commit(connection, write)
-        database.copy_back(connection)
-    connection.close()
-
-
-def _rows() -> Iterator[list[SqlRow]]:
-    for first in range(0, DELETED, AT_ONCE):
-        numbers = range(first, first + AT_ONCE)
-        yield [_row(f"{QUEUE}/{_key(number)}", is_deleted=False) for number in numbers]
-        yield [_row(f"{UPGRADED}/{_key(number)}", is_deleted=True) for number in numbers]
-
-
-def _row(path: str, *, is_deleted: bool) -> SqlRow:
-    recent = (Applied(f"write-{path}", 1, None if is_deleted else "e", 0, is_deleted),)
-    now_ms = int(time.time() * 1000)
-    head = Head(
-        1, is_deleted, None if is_deleted else "e", 0, "text/plain", now_ms, None if is_deleted else b"", (), recent
-    )
-    return row_of(path, slot_of(path), Register(Ballot(3, "n1"), Ballot(2, "n1"), head))
-
-
-if __name__ == "__main__":
-    main()

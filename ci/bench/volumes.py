@@ -79,21 +79,15 @@ def fio(uri: str, job: str) -> tuple[float, int]:
     return counted["iops"], counted["total_ios"]
 
 
-def cpu_ms(nodes: BlockNodes) -> float:
-    """The CPU time of all nodes so far."""
-    fields = (Path(f"/proc/{nodes.pid(node)}/stat").read_text().split()[13:15] for node in nodes.names)
-    return 1000 * sum(int(ticks) for pair in fields for ticks in pair) / os.sysconf("SC_CLK_TCK")
-
-
 def compare(nodes: BlockNodes, uris: dict[str, str]) -> None:
     print(f"{'requests a second':30}", *(f"{name:>9}" for name in uris), " nodes' CPU ms a request: volume, s3backer")
     for title, job in JOBS.items():
         rates, costs_ms = [], {}
         for name, uri in uris.items():
-            before_ms = cpu_ms(nodes)
+            before_ms = 1000 * nodes.cpu_s()
             rate, count = fio(uri, job)
             rates.append(f"{rate:9,.1f}")
-            costs_ms[name] = (cpu_ms(nodes) - before_ms) / count
+            costs_ms[name] = (1000 * nodes.cpu_s() - before_ms) / count
         print(f"{title:30}", *rates, f"{costs_ms['amberio']:9.2f} {costs_ms['s3backer']:9.2f}", flush=True)
 
 

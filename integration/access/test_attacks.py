@@ -4,7 +4,6 @@ import http.client
 import json
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from typing import Any
 from urllib.parse import quote
 
 import pytest
@@ -15,39 +14,34 @@ from botocore.credentials import Credentials
 from impl.access.tests.policies import S3, allow, document
 from impl.api.s3.tests.botocore_rig import serialised
 from integration.support.cluster import Reply, running, wait_until
-from integration.support.iam_cluster import OPERATOR, Caller, IamNodes
-from integration.support.s3_identities import outcome
+from integration.support.iam_cluster import Caller, IamNodes
+from integration.support.presets import OPERATOR
+from integration.support.s3_fixtures import outcome
 
 pytestmark = pytest.mark.gate
 
 ON = {"Status": "Enabled"}
 
 
-class Attacked(IamNodes):
-    """One node, which is its own target of replication."""
-
-    def sections(self) -> dict[str, object]:
-        sections: dict[str, Any] = super().sections()
-        key = {"access_key_id": OPERATOR[0], "secret_access_key": OPERATOR[1], "accounts": ["*"]}
-        target = {"name": "self", "kind": "s3", "url": f"http://127.0.0.1:{self.ports['n1']}", "allow_http": True}
-        rules = {"deliver_every_s": 0.1, "access_logs_every_s": 0.1, "targets": [target | key]}
-        sections["s3"] |= {"rules": rules, "website_domains": ["web.test"]}
-        return sections
-
-
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Attacked]:
-    with running(made := Attacked(tmp_path_factory.mktemp("attacked"), 1)):
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IamNodes]:
+    """One node, which is its own target of replication."""
+    made = IamNodes(tmp_path_factory.mktemp("attacked"), 1)
+    key = {"access_key_id": OPERATOR[0], "secret_access_key": OPERATOR[1], "accounts": ["*"]}
+    target = {"name": "self", "kind": "s3", "url": made.url(), "allow_http": True}
+    rules = {"deliver_every_s": 0.1, "access_logs_every_s": 0.1, "targets": [target | key]}
+    made.s3 = {"rules": rules, "website_domains": ["web.test"]}
+    with running(made):
         yield made
 
 
 @pytest.fixture(scope="module")
-def alice(nodes: Attacked) -> Caller:
+def alice(nodes: IamNodes) -> Caller:
     return nodes.tenant("alice")
 
 
 @pytest.fixture(scope="module")
-def mallory(nodes: Attacked) -> Caller:
+def mallory(nodes: IamNodes) -> Caller:
     return nodes.tenant("mallory")
 
 
@@ -102,7 +96,7 @@ def test_the_name_of_metadata_cannot_end_an_answer_before_its_sandbox(mallory: C
 
 
 @pytest.mark.parametrize("revoked", ["nothing", "key", "policy", "bucket"])
-def test_a_document_that_is_held_back_does_not_outlast_its_rights(nodes: Attacked, alice: Caller, revoked: str) -> None:
+def test_a_document_that_is_held_back_does_not_outlast_its_rights(nodes: IamNodes, alice: Caller, revoked: str) -> None:
     user, bucket = alice.user(revoked, allow("s3:*")), alice.bucket("precious")
     revocations = {
         "nothing": lambda: alice.iam.create_user(UserName="bystander"),
@@ -115,14 +109,14 @@ def test_a_document_that_is_held_back_does_not_outlast_its_rights(nodes: Attacke
     assert ask(nodes.operator, f"GET /{bucket}/precious").status == (404 if revoked == "nothing" else 200)
 
 
-def test_a_dismissed_operator_cannot_finish_a_request(nodes: Attacked, alice: Caller) -> None:
+def test_a_dismissed_operator_cannot_finish_a_request(nodes: IamNodes, alice: Caller) -> None:
     user, line = nodes.operator.user("gone", allow("admin:*")), f"PUT /_admin/v1/buckets/{alice.bucket()}/quota"
     key = {"UserName": "gone", "AccessKeyId": user.keys["AccessKeyId"]}
     assert held_open(user, line, b"{}", lambda: None) == 200
     assert held_open(user, line, b"{}", lambda: nodes.operator.query("DeleteAccessKey", **key)) == 403
 
 
-def test_an_outsider_is_refused_without_being_asked_for_a_large_lock(nodes: Attacked, alice: Caller) -> None:
+def test_an_outsider_is_refused_without_being_asked_for_a_large_lock(nodes: IamNodes, alice: Caller) -> None:
     headers = {"Content-Length": "4000000", "Expect": "100-continue"}
     assert nodes.ask("n1", "PUT", f"/{alice.bucket()}/k?retention", None, headers).status == 403
 
@@ -154,7 +148,7 @@ def test_no_metadata_holds_up_replication_for_ever(alice: Caller, poison: str, s
 
 
 def test_a_restore_gives_nobody_the_new_bucket_of_another_account(
-    nodes: Attacked, alice: Caller, mallory: Caller
+    nodes: IamNodes, alice: Caller, mallory: Caller
 ) -> None:
     bucket = mallory.bucket()
     backup = ask(nodes.operator, "POST /_admin/v1/configuration/export").json
@@ -164,14 +158,14 @@ def test_a_restore_gives_nobody_the_new_bucket_of_another_account(
     assert ask(mallory, f"GET /{bucket}").status == 403
 
 
-def test_a_tag_that_looks_sealed_does_not_break_backups(nodes: Attacked, mallory: Caller) -> None:
+def test_a_tag_that_looks_sealed_does_not_break_backups(nodes: IamNodes, mallory: Caller) -> None:
     mallory.iam.create_user(UserName="tagged", Tags=[{"Key": "k", "Value": "amk1.0123456789abcdef.AAAA"}])
     backup = ask(nodes.operator, "POST /_admin/v1/configuration/export").json
     mallory.iam.delete_user(UserName="tagged")
     assert ask(nodes.operator, "POST /_admin/v1/configuration/import", backup=backup, replace=True).status == 200
 
 
-def test_an_owner_cannot_fill_the_settings_of_a_bucket_so_that_no_quota_fits(nodes: Attacked, mallory: Caller) -> None:
+def test_an_owner_cannot_fill_the_settings_of_a_bucket_so_that_no_quota_fits(nodes: IamNodes, mallory: Caller) -> None:
     bucket, size = mallory.bucket(), 0
     for step in (2**power for power in range(16, -1, -1)):
         website = {"IndexDocument": {"Suffix": "x" * (size + step)}}
@@ -180,14 +174,14 @@ def test_an_owner_cannot_fill_the_settings_of_a_bucket_so_that_no_quota_fits(nod
     assert size and ask(nodes.operator, f"PUT /_admin/v1/buckets/{bucket}/quota", **quota).status == 200
 
 
-def test_a_rate_limit_covers_what_a_tenant_may_ask_of_the_admin_api(nodes: Attacked) -> None:
+def test_a_rate_limit_covers_what_a_tenant_may_ask_of_the_admin_api(nodes: IamNodes) -> None:
     tenant = nodes.tenant("limited")
     line = f"GET /_admin/v1/buckets/{tenant.bucket()}/usage?fresh=true"
     ask(nodes.operator, "PUT /_admin/v1/limits/limited", requests_per_s=0.001)
     assert [ask(tenant, line).status for _ in range(2)] == [200, 503]
 
 
-def test_a_visit_is_in_the_log_of_its_website_whatever_its_path(nodes: Attacked, alice: Caller) -> None:
+def test_a_visit_is_in_the_log_of_its_website_whatever_its_path(nodes: IamNodes, alice: Caller) -> None:
     site, other = alice.bucket(), alice.bucket()
     alice.s3.put_bucket_website(Bucket=site, WebsiteConfiguration={"IndexDocument": {"Suffix": "index"}})
     alice.s3.put_object(Bucket=site, Key="index", ACL="public-read")
@@ -197,7 +191,7 @@ def test_a_visit_is_in_the_log_of_its_website_whatever_its_path(nodes: Attacked,
     wait_until(lambda: all_bytes(alice, logs).count(b" WEBSITE.GET.OBJECT ") == 2)
 
 
-def test_a_delete_that_bypasses_governance_is_audited(nodes: Attacked, alice: Caller) -> None:
+def test_a_delete_that_bypasses_governance_is_audited(nodes: IamNodes, alice: Caller) -> None:
     alice.s3.create_bucket(Bucket="governed", ObjectLockEnabledForBucket=True)
     lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": "2999-01-01"}
     version = alice.s3.put_object(Bucket="governed", Key="k", **lock)["VersionId"]
@@ -208,7 +202,7 @@ def test_a_delete_that_bypasses_governance_is_audited(nodes: Attacked, alice: Ca
     ]
 
 
-def test_the_holder_of_a_presigned_admin_url_cannot_add_a_body(nodes: Attacked) -> None:
+def test_the_holder_of_a_presigned_admin_url_cannot_add_a_body(nodes: IamNodes) -> None:
     origin = f"http://127.0.0.1:{nodes.ports['n1']}"
     request = AWSRequest("GET", f"{origin}/_admin/v1/audit?limit=1")
     S3SigV4QueryAuth(Credentials(*OPERATOR), "s3", "us-east-1").add_auth(request)

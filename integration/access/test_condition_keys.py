@@ -15,10 +15,10 @@ from impl.access.acl import LOG_DELIVERY
 from impl.access.condition_keys import KEYS
 from impl.access.names import account_id, iam_arn
 from impl.access.tests.policies import S3, allow, deny, document
-from integration.support import encrypting
+from integration.support import encrypting, presets
 from integration.support.cluster import running
 from integration.support.iam_cluster import Caller, IamNodes
-from integration.support.s3_identities import outcome
+from integration.support.s3_fixtures import outcome
 
 pytestmark = pytest.mark.gate
 ACCOUNT, ROLE, USER = account_id("acme"), iam_arn("acme", "role/r"), iam_arn("acme", "user/ann")
@@ -37,13 +37,12 @@ REPLICATION = {"Status": "Enabled", "Prefix": "none/", "Destination": {"Bucket":
 _numbers = itertools.count()
 
 
-class Node(IamNodes):
-    def sections(self) -> dict[str, Any]:
-        sections: dict[str, Any] = super().sections()
-        far = {"name": "far", "kind": "s3", "url": "https://127.0.0.1:9", "accounts": ["*"]}
-        rules = {"targets": [far | {"access_key_id": "key", "secret_access_key": "secret"}]}
-        sections["s3"] |= {"customer_keys_without_tls": True, "domains": ["amberio.test"], "rules": rules}
-        return sections | {"encryption": {"keys": [{"name": "payroll", "secret": encrypting.MASTER_SECRET}]}}
+FAR = {"name": "far", "kind": "s3", "url": "https://127.0.0.1:9", "accounts": ["*"]}
+TARGETS = [FAR | {"access_key_id": "key", "secret_access_key": "secret"}]
+SECTIONS = {
+    "s3": {"customer_keys_without_tls": True, "domains": ["amberio.test"], "rules": {"targets": TARGETS}},
+    "encryption": presets.ENCRYPTING.sections["encryption"],
+}
 
 
 @dataclass
@@ -60,7 +59,7 @@ class Account:
 
 @pytest.fixture(scope="module")
 def acme(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Account]:
-    with running(nodes := Node(tmp_path_factory.mktemp("keys"), 1)):
+    with running(nodes := IamNodes(tmp_path_factory.mktemp("keys"), 1, more=SECTIONS)):
         owner = nodes.tenant("acme")
         user = owner.user("ann", allow("*"))
         owner.role("r", {"Principal": {"AWS": USER}}, allow("*"))

@@ -19,8 +19,7 @@ from impl.access.acl import ALL_USERS
 from impl.access.tests.policies import S3, allow, deny, document
 from integration.support.cluster import read_files, running
 from integration.support.iam_cluster import Caller, IamNodes
-from integration.support.s3_cluster import refused
-from integration.support.s3_identities import outcome
+from integration.support.s3_fixtures import outcome, refused
 
 DENIED = "AccessDenied"
 READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"

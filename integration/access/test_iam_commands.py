@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from integration.project.test_documents import ROOT
 from integration.support.amberio_command import amberio
 from integration.support.cluster import running
 from integration.support.iam_cluster import Caller, IamNodes
-from integration.support.s3_identities import outcome
+from integration.support.packages import ROOT
+from integration.support.s3_fixtures import outcome
 
 pytestmark = pytest.mark.gate
 PAGE = (ROOT / "docs/operate/iam.md").read_text(encoding="utf-8")

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from impl.access.tests.policies import S3, allow, deny
 from integration.support.cluster import running
 from integration.support.iam_cluster import Caller, IamNodes
-from integration.support.s3_identities import outcome
+from integration.support.s3_fixtures import outcome
 
 pytestmark = pytest.mark.gate
 INVALID = "InvalidIdentityToken"

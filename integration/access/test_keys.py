@@ -5,8 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.support.closed_nodes import ClosedNodes, token
-from integration.support.cluster import running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.presets import token
 
 WAIT_S = 20.0
 KEYS = {"AKIAALICE": "alice", "AKIABOB": "bob", "AKIAROOT": "root"}
@@ -15,7 +16,7 @@ KEYS = {"AKIAALICE": "alice", "AKIABOB": "bob", "AKIAROOT": "root"}
 class Client:
     """A client with a key, on one persistent connection."""
 
-    def __init__(self, nodes: ClosedNodes, access_key_id: str) -> None:
+    def __init__(self, nodes: Nodes, access_key_id: str) -> None:
         self._connection = http.client.HTTPConnection("127.0.0.1", nodes.ports["n1"], timeout=WAIT_S)
         self._headers = {"Authorization": f"Bearer {token(access_key_id)}"}
 
@@ -26,34 +27,37 @@ class Client:
         return response.status
 
 
+def write_keys(nodes: Nodes, accounts: dict[str, str]) -> None:
+    nodes.write_keys(presets.account_key(key, name) for key, name in accounts.items())
+
+
 @pytest.fixture
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
-    with running(ClosedNodes(tmp_path_factory.mktemp("keys"), 1)) as started:
-        assert isinstance(started, ClosedNodes)
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path_factory.mktemp("keys"), 1, preset=presets.CLOSED)) as started:
         alice = Client(started, "AKIAALICE")
         assert (alice.status("PUT", "/photos"), alice.status("PUT", body=b"meow")) == (200, 200)
         yield started
 
 
-def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(nodes: ClosedNodes) -> None:
+def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(nodes: Nodes) -> None:
     old, new, root = (Client(nodes, key) for key in ("AKIAALICE", "AKIASECOND", "AKIAROOT"))
     assert (old.status(), new.status()) == (200, 403)
-    nodes.write_keys(KEYS | {"AKIASECOND": "alice"})
+    write_keys(nodes, KEYS | {"AKIASECOND": "alice"})
     wait_until(lambda: new.status() == 200)
     assert old.status() == 200 and new.status("PUT", body=b"purr") == 200
-    nodes.write_keys({"AKIASECOND": "alice", "AKIABOB": "bob", "AKIAROOT": "root"})
+    write_keys(nodes, {"AKIASECOND": "alice", "AKIABOB": "bob", "AKIAROOT": "root"})
     wait_until(lambda: old.status() == 403)
     assert new.status() == 200
 
-    nodes.keys.write_text("keys: [{access_key_id: AKIASECOND")
+    nodes.keys_file.write_text("keys: [{access_key_id: AKIASECOND")
     wait_until(lambda: "reload refused" in nodes.log("n1"))
     assert (old.status(), new.status()) == (403, 200), "an invalid file leaves all as it was"
 
-    nodes.keys.chmod(0o644)
-    nodes.write_keys(KEYS)
+    nodes.keys_file.chmod(0o644)
+    write_keys(nodes, KEYS)
     wait_until(lambda: "others can read this file of secrets" in nodes.log("n1"))
     assert new.status() == 200
-    nodes.keys.chmod(0o600)
+    nodes.keys_file.chmod(0o600)
     wait_until(lambda: new.status() == 403)
     owner = "/_/api/v1/buckets/photos/owner"
     assert old.status("PUT", owner, b'{"owner": "bob"}') == 403, "no account gives buckets away, not even its own"

@@ -16,29 +16,27 @@ import urllib3
 
 from impl import metrics
 from impl.tests.moved import assert_moved
+from integration.support import presets
 from integration.support.amberio_command import Ended, amberio
-from integration.support.cluster import running, wait_until
-from integration.support.encrypting import CUSTOMER, ENCRYPTED, WRITING, EncryptingNodes, content, read, upload
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.encrypting import CUSTOMER, ENCRYPTED, WRITING, content, read, upload
 from integration.support.packages import from_conda_forge
-from integration.support.s3_cluster import refused
+from integration.support.presets import Preset
+from integration.support.s3_fixtures import refused
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.gate
 
 OLD, NEW = "the old master key", "the new master key"
-ROOT_KEY = '{"keys": [{"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "root": true}]}'
+ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "root": True}
+WITH_ROOT_KEY = Preset((ROOT_KEY,), presets.ENCRYPTING.sections)
 
 
 @dataclass
-class OperatedNodes(EncryptingNodes):
+class OperatedNodes(Nodes):
     """A cluster that is used with a root key."""
 
-    def sections(self) -> dict[str, object]:
-        sections = super().sections()
-        (self.root / "root.yaml").touch(0o600)
-        if not (self.root / "root.yaml").read_text():
-            (self.root / "root.yaml").write_text(ROOT_KEY)
-        return sections | {"s3": {**(self.s3 or {}), "credentials_file": str(self.root / "root.yaml")}}
+    preset: Preset = WITH_ROOT_KEY
 
     def as_root(self, node: str = "n1") -> Any:
         return self.client(node, "AKIAROOT", "AKIAROOT-secret")
@@ -101,7 +99,7 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
             write(3)
             time.sleep(0.05)
         assert "retired" in nodes.encryption("rotate").out
-        assert_moved(b"".join(nodes.ask(node, "GET", "/_metrics").body for node in nodes.names), metrics.RESEALED)
+        assert_moved(b"".join(nodes.scrape(node) for node in nodes.names), metrics.RESEALED)
         nodes.reload("n2", NEW)
         assert nodes.encryption("status", node="n2").code == 0
         for version, mode, body, etag in written:
@@ -124,7 +122,7 @@ def test_a_wrong_key_is_noticed_at_the_start_and_a_lost_one_can_be_abandoned(tmp
         nodes.more = with_keys(NEW)
         nodes.start()
         wait_until(lambda: "master keys missing" in nodes.log("n1"))
-        assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.MASTER_KEYS_MISSING)
+        assert_moved(nodes.scrape(), metrics.MASTER_KEYS_MISSING)
         for call in (lambda: s3.get_object(**at("old")), lambda: s3.put_object(**at("new"), **WRITING["sse-s3"])):
             with refused("ServiceUnavailable"):
                 call()

@@ -17,10 +17,11 @@ import pytest
 
 from impl.access.tests.policies import document
 from integration.lakehouse.iceberg_rig import new
-from integration.support.closed_nodes import token
+from integration.support import presets
 from integration.support.cluster import BLOBS, Reply, running
 from integration.support.grpc_client import OPTIONS, Client
 from integration.support.logged import Logged
+from integration.support.presets import token
 
 pytestmark = pytest.mark.gate
 
@@ -79,15 +80,9 @@ class Caller:
                 return False
 
 
-class WithAllApis(Logged):
-    def sections(self) -> dict[str, object]:
-        sections: dict[str, Any] = super().sections()
-        return sections | {"s3": sections["s3"] | {"simple_keys": True}, "grpc": {"enabled": True}}
-
-
 @pytest.fixture(scope="module")
 def root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Caller]:
-    with running(nodes := WithAllApis(tmp_path_factory.mktemp("names"), 1)):
+    with running(nodes := Logged(tmp_path_factory.mktemp("names"), 1, more=presets.GRPC.sections)):
         yield Caller(nodes, {"authorization": f"Bearer {token('AKIAROOT')}"})
 
 

@@ -8,60 +8,29 @@ import json
 import re
 from collections.abc import Iterator
 from itertools import product
-from unittest.mock import MagicMock
 from urllib.parse import urlencode
 
-import msgspec
 import pytest
 
-from impl.api.s3.api import PATTERN
-from impl.api.s3.operations import OPERATIONS
-from impl.config.apis import ConsoleSettings
-from impl.node.tests.rig import SETTINGS
-from impl.server.main import node_environment
-from impl.server.server import Server
-from integration.project.test_documents import ROOT
-from integration.support.closed_nodes import ClosedNodes
-from integration.support.cluster import running
+from integration.support import presets
+from integration.support.cluster import Nodes, running
+from integration.support.operations import BUCKET, KEY, routing_headers, served
+from integration.support.packages import ROOT
 
-BUCKET, KEY = "photos", "private/cat.jpg"
 OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
 """Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
-CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 FORM = ("POST", f"/{BUCKET}")
 """A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers them."""
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
-    with running(ClosedNodes(tmp_path_factory.mktemp("closed"), 1)) as started:
-        assert isinstance(started, ClosedNodes)
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path_factory.mktemp("closed"), 1, preset=presets.CLOSED)) as started:
         assert started.ask_as("alice", "PUT", f"/{BUCKET}").status == 200
         assert started.ask_as("alice", "PUT", f"/{BUCKET}/{KEY}", b"meow").status == 200
         yield started
-
-
-def served() -> Iterator[tuple[str, str]]:
-    """A method and a URL for each operation of each API."""
-    settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
-    for route in Server(MagicMock(settings=settings), MagicMock(node=node_environment()), MagicMock()).routes:
-        if route.pattern != PATTERN and not route.pattern.startswith("(?:/_)?/"):  # see integration/lakehouse
-            below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
-            yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)
-    yield from s3_served()
-
-
-def s3_served() -> Iterator[tuple[str, str]]:
-    """The same for each operation of S3."""
-    paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
-    for method, about, sub_resource in dict.fromkeys(row.place for row in OPERATIONS):
-        yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")
-
-
-def routing_headers(target: str) -> dict[str, str]:
-    return {"x-amz-account-id": "alice"} if target == CONTROL else {}
 
 
 def with_query(target: str, more: dict[str, str]) -> str:
@@ -76,7 +45,7 @@ def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
 
 
 @pytest.mark.parametrize("who", ["nobody", "bob"])
-def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: ClosedNodes, who: str) -> None:
+def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: Nodes, who: str) -> None:
     requests = list(dict.fromkeys(served()))
     assert len(requests) > 60 and ("GET", f"/_/api/v1/blobs/{BUCKET}/{KEY}") in requests
     for method, target in requests:
@@ -89,14 +58,14 @@ def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: ClosedNodes, w
     assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
 
 
-def test_what_a_node_writes_only_its_own_user_can_read(nodes: ClosedNodes) -> None:
+def test_what_a_node_writes_only_its_own_user_can_read(nodes: Nodes) -> None:
     assert nodes.ask_as("root", "PUT", "/_/api/v1/blobs/large", bytes(100_000)).status == 201
     written = [*nodes.disk("n1").rglob("*"), *(nodes.root / "archive").rglob("*")]
     assert len(written) > 5
     assert [path for path in (nodes.disk("n1"), *written) if path.exists() and path.stat().st_mode & 0o077] == []
 
 
-def test_by_either_api_an_object_is_its_buckets_owners(nodes: ClosedNodes) -> None:
+def test_by_either_api_an_object_is_its_buckets_owners(nodes: Nodes) -> None:
     path = f"/_/api/v1/blobs/{BUCKET}/{KEY}"
     assert nodes.ask_as("alice", "GET", path).body == nodes.ask_as("root", "GET", path).body == b"meow"
     assert nodes.ask_as("alice", "PUT", f"/_/api/v1/blobs/{BUCKET}/new", b"purr").status == 201
@@ -106,7 +75,7 @@ def test_by_either_api_an_object_is_its_buckets_owners(nodes: ClosedNodes) -> No
     assert nodes.ask_as("alice", "DELETE", f"/_/api/v1/blobs/{BUCKET}/new").status == 200
 
 
-def test_what_is_in_no_bucket_is_for_root_keys_only(nodes: ClosedNodes) -> None:
+def test_what_is_in_no_bucket_is_for_root_keys_only(nodes: Nodes) -> None:
     for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive"):
         path = f"/_/api/v1/{target}"
         assert [nodes.ask_as(who, "GET", path).status for who in ("alice", "bob", "nobody")] == [403] * 3
@@ -114,7 +83,7 @@ def test_what_is_in_no_bucket_is_for_root_keys_only(nodes: ClosedNodes) -> None:
     assert nodes.ask_as("root", "GET", "/_metrics").status == 200
 
 
-def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owner(nodes: ClosedNodes) -> None:
+def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owner(nodes: Nodes) -> None:
     named = {"alice": 200, hashlib.sha256(b"alice").hexdigest(): 200, "bob": 403, "111122223333": 403}
     read = (
         f"/{BUCKET}/{KEY}", f"/_/api/v1/blobs/{BUCKET}/{KEY}", f"/_/api/v1/blobs?prefix={BUCKET}/",
@@ -138,7 +107,7 @@ def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owne
     assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
 
 
-def test_an_owner_is_called_by_the_accounts_name_and_never_by_a_key(nodes: ClosedNodes) -> None:
+def test_an_owner_is_called_by_the_accounts_name_and_never_by_a_key(nodes: Nodes) -> None:
     assert nodes.ask_as("alice", "POST", f"/{BUCKET}/large?uploads", b"").status == 200
     for target in (
         "/",
@@ -152,7 +121,7 @@ def test_an_owner_is_called_by_the_accounts_name_and_never_by_a_key(nodes: Close
         assert b"<DisplayName>alice</DisplayName>" in listing and b"AKIA" not in listing, target
 
 
-def test_who_may_read_but_not_list_cannot_tell_what_is_missing(nodes: ClosedNodes) -> None:
+def test_who_may_read_but_not_list_cannot_tell_what_is_missing(nodes: Nodes) -> None:
     objects = f"arn:aws:s3:::{BUCKET}/*"
     allow = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject*", "Resource": objects}
     assert nodes.ask_as("alice", "PUT", f"/{BUCKET}/gone", b"x").status == 200
@@ -170,7 +139,7 @@ def test_who_may_read_but_not_list_cannot_tell_what_is_missing(nodes: ClosedNode
         assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}?policy").status == 204
 
 
-def test_a_policy_counts_for_the_native_api_too(nodes: ClosedNodes) -> None:
+def test_a_policy_counts_for_the_native_api_too(nodes: Nodes) -> None:
     statement = {
         "Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject",
         "Resource": f"arn:aws:s3:::{BUCKET}/private/*",

@@ -17,24 +17,24 @@ import pytest
 from impl import metrics
 from impl.api.admin.configuration import Backup
 from impl.tests.moved import assert_moved
-from integration.support.administered import Administered
-from integration.support.closed_nodes import token
-from integration.support.cluster import SECRET, running, wait_until
+from integration.support import presets
+from integration.support.cluster import SECRET, Nodes, running, wait_until
+from integration.support.presets import token
 
 MASTER_KEY = "master-key-0123456789"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     more = {"audit": {"objects": True}, "encryption": {"keys": [{"secret": MASTER_KEY}]}}
-    made = Administered(tmp_path_factory.mktemp("admin"), 3, more=more)
+    made = Nodes(tmp_path_factory.mktemp("admin"), 3, preset=presets.CLOSED, more=more)
     with running(made):
         made.wait_for("healthy")
         yield made
 
 
-def test_any_node_reports_on_all_nodes_and_disks(nodes: Administered) -> None:
+def test_any_node_reports_on_all_nodes_and_disks(nodes: Nodes) -> None:
     shown = nodes.amberio("cluster", "status", at="n3")
     assert shown.code == 0 and "is healthy, as seen from n3" in shown.out and "2048 with all replicas" in shown.out
     wait_until(lambda: all(disk["size_bytes"] for disk in nodes.json("nodes", "disks")))
@@ -43,7 +43,7 @@ def test_any_node_reports_on_all_nodes_and_disks(nodes: Administered) -> None:
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 
 
-def test_answers_fit_the_openapi_document(nodes: Administered) -> None:
+def test_answers_fit_the_openapi_document(nodes: Nodes) -> None:
     nodes.request("PUT /described")
     document = nodes.amberio("cluster", "openapi").json
     for path in ("cluster", "identity", "buckets", "buckets/{bucket}/usage", "audit", "nodes/{node}/diagnostics"):
@@ -52,7 +52,7 @@ def test_answers_fit_the_openapi_document(nodes: Administered) -> None:
         jsonschema.validate(nodes.request(f"GET /_admin/v1/{path.format(node='n2', bucket='described')}").json, schema)
 
 
-def test_only_the_operators_account_can_grant_admin_rights(nodes: Administered, tmp_path: Path) -> None:
+def test_only_the_operators_account_can_grant_admin_rights(nodes: Nodes, tmp_path: Path) -> None:
     viewer = nodes.user("viewer", ["admin:Get*", "admin:ExportConfiguration"], ["*"])
     assert nodes.amberio("nodes", "list", **viewer).code == 0
     for key, command in (
@@ -77,11 +77,11 @@ def test_only_the_operators_account_can_grant_admin_rights(nodes: Administered, 
         ("PUT /nodes/n2/drain", b"\xff[", 400),
     ],
 )
-def test_bad_input_is_refused(nodes: Administered, line: str, body: bytes | None, status: int) -> None:
+def test_bad_input_is_refused(nodes: Nodes, line: str, body: bytes | None, status: int) -> None:
     assert nodes.request(line.replace(" ", " /_admin/v1"), body).status == status
 
 
-def test_a_node_is_drained_through_another_one(nodes: Administered) -> None:
+def test_a_node_is_drained_through_another_one(nodes: Nodes) -> None:
     assert nodes.json("nodes", "drain", "n2")["is_draining"]
     assert [nodes.ask(node, "GET", "/_/api/v1/healthz").status for node in nodes.names] == [200, 503, 200]
     assert nodes.amberio("cluster", "status").code == 1
@@ -91,7 +91,7 @@ def test_a_node_is_drained_through_another_one(nodes: Administered) -> None:
     assert not nodes.json("nodes", "undrain", "n2")["is_draining"]
 
 
-def test_a_node_with_a_faulty_configuration_says_so_and_is_not_restarted(nodes: Administered) -> None:
+def test_a_node_with_a_faulty_configuration_says_so_and_is_not_restarted(nodes: Nodes) -> None:
     (nodes.root / "n3.yaml").write_text("{")
     assert nodes.amberio("cluster", "reload").code == 1
     assert "n3 would not start again" in nodes.amberio("nodes", "restart", "n3").err
@@ -99,7 +99,7 @@ def test_a_node_with_a_faulty_configuration_says_so_and_is_not_restarted(nodes: 
     assert nodes.json("cluster", "reload")["n3"] == {"refused": [], "restart_needed": []}
 
 
-def test_each_change_and_denial_is_one_event_and_a_read_is_none(nodes: Administered) -> None:
+def test_each_change_and_denial_is_one_event_and_a_read_is_none(nodes: Nodes) -> None:
     nodes.request("PUT /audited", by="alice", at="n2")
     nodes.request("PUT /audited/a", b"x", by="alice", at="n3")
     nodes.request("GET /audited/a", by="alice")
@@ -126,7 +126,7 @@ def test_each_change_and_denial_is_one_event_and_a_read_is_none(nodes: Administe
     assert nodes.json("audit", "list", "--search", "internal_", "--since", "1h") == []
 
 
-def test_concurrent_writes_through_one_node_never_exceed_a_quota(nodes: Administered) -> None:
+def test_concurrent_writes_through_one_node_never_exceed_a_quota(nodes: Nodes) -> None:
     nodes.request("PUT /crowded")
     nodes.json("buckets", "quota", "crowded", "--size", "10K")
     with ThreadPoolExecutor(8) as pool:
@@ -135,7 +135,7 @@ def test_concurrent_writes_through_one_node_never_exceed_a_quota(nodes: Administ
     assert nodes.json("buckets", "usage", "crowded")["crowded"]["usage"]["objects"] == statuses.count(200) <= 10
 
 
-def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes: Administered) -> None:
+def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes: Nodes) -> None:
     nodes.request("PUT /full")
     nodes.request("PUT /full/a", bytes(60))
     upload_id = re.findall(r"<UploadId>(\w+)", nodes.request("POST /full/b?uploads").body.decode())[0]
@@ -164,7 +164,7 @@ def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes
     assert [usage[name] for name in ("objects", "versions", "size_bytes", "upload_bytes")] == [1, 2, 101, 40]
 
 
-def test_an_upload_in_progress_keeps_its_room_while_the_bucket_is_measured(nodes: Administered) -> None:
+def test_an_upload_in_progress_keeps_its_room_while_the_bucket_is_measured(nodes: Nodes) -> None:
     nodes.request("PUT /slow")
     nodes.json("buckets", "quota", "slow", "--size", 150_000)
     head = f"PUT /slow/a HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer {token('AKIAROOT')}\r\n"
@@ -175,7 +175,7 @@ def test_an_upload_in_progress_keeps_its_room_while_the_bucket_is_measured(nodes
     wait_until(lambda: nodes.request("PUT /slow/b", bytes(60_000)).status == 200)
 
 
-def test_a_rate_limit_slows_one_key_and_its_sessions_on_every_node(nodes: Administered) -> None:
+def test_a_rate_limit_slows_one_key_and_its_sessions_on_every_node(nodes: Nodes) -> None:
     session = nodes.iam("GetSessionToken", "bob")["Credentials"]
     nodes.json("limits", "set", "AKIABOB", "--requests", 0.001)
     for node in nodes.names:
@@ -186,19 +186,19 @@ def test_a_rate_limit_slows_one_key_and_its_sessions_on_every_node(nodes: Admini
         patch.setenv("AWS_SESSION_TOKEN", session["SessionToken"])
         ended = nodes.amberio("archive", "ship", "a/b", key=session["AccessKeyId"], secret=session["SecretAccessKey"])
     assert "SlowDown" in ended.err
-    assert_moved(nodes.request("GET /_metrics").body, metrics.RATE_LIMITED, metrics.AUDIT_EVENTS)
+    assert_moved(nodes.scrape(), metrics.RATE_LIMITED, metrics.AUDIT_EVENTS)
     assert nodes.json("limits", "remove", "AKIABOB") == {}
     assert nodes.request("GET /", by="bob", at="n3").status == 200
 
 
-def test_a_bandwidth_limit_counts_downloads_and_cannot_lock_the_operator_out(nodes: Administered) -> None:
+def test_a_bandwidth_limit_counts_downloads_and_cannot_lock_the_operator_out(nodes: Nodes) -> None:
     nodes.request("PUT /_/api/v1/blobs/heavy", bytes(50_000))
     nodes.json("limits", "set", "root", "--bandwidth", 10)
     assert [nodes.request("GET /_/api/v1/blobs/heavy").status for _ in range(2)] == [200, 503]
     assert nodes.json("limits", "remove", "root") == {}
 
 
-def test_a_folder_is_shipped_to_the_archive_and_restored(nodes: Administered) -> None:
+def test_a_folder_is_shipped_to_the_archive_and_restored(nodes: Nodes) -> None:
     nodes.request("PUT /shipped")
     for key in ("a", "b%20%3F"):
         nodes.request(f"PUT /shipped/{key}", b"x")
@@ -208,7 +208,7 @@ def test_a_folder_is_shipped_to_the_archive_and_restored(nodes: Administered) ->
     assert list(nodes.json("archive", "lag")) == nodes.names
 
 
-def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Administered, tmp_path: Path) -> None:
+def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Nodes, tmp_path: Path) -> None:
     user, backup = nodes.user("saved", ["admin:Get*"], ["*"]), tmp_path / "backup.json"
     for bucket in ("lost", "protected"):
         nodes.request(f"PUT /{bucket}", by="alice")
@@ -224,7 +224,7 @@ def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Admi
     assert "alice" in nodes.amberio("buckets", "list").out
 
 
-def test_nothing_that_leaves_the_cluster_has_a_secret(nodes: Administered, tmp_path: Path) -> None:
+def test_nothing_that_leaves_the_cluster_has_a_secret(nodes: Nodes, tmp_path: Path) -> None:
     user = nodes.user("discreet", ["s3:*"], ["*"])
     nodes.json("cluster", "support-bundle", tmp_path / "bundle.zip")
     nodes.json("backup", "config", tmp_path / "backup.json")
@@ -238,7 +238,7 @@ def test_nothing_that_leaves_the_cluster_has_a_secret(nodes: Administered, tmp_p
 
 
 @pytest.mark.parametrize("kind", ["text/html", "image/svg+xml", "text/plain, text/html", "unknown/unknown"])
-def test_an_object_that_a_browser_might_run_is_served_in_a_sandbox(nodes: Administered, kind: str) -> None:
+def test_an_object_that_a_browser_might_run_is_served_in_a_sandbox(nodes: Nodes, kind: str) -> None:
     nodes.request("PUT /pages")
     nodes.request("PUT /pages/a", b"<script></script>", content_type=kind)
     nodes.request("PUT /pages/b", b"<script></script>", content_type="image/png")
@@ -256,7 +256,7 @@ def test_a_node_imports_no_command_and_no_template_engine() -> None:
     ]
 
 
-def test_the_shell_completes_commands(nodes: Administered, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_shell_completes_commands(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "argv", ["amberio"])
     for name, value in {"_AMBERIO_COMPLETE": "complete_bash", "COMP_WORDS": "amberio buckets q"}.items():
         monkeypatch.setenv(name, value)
@@ -264,6 +264,6 @@ def test_the_shell_completes_commands(nodes: Administered, monkeypatch: pytest.M
     assert nodes.amberio().out.split() == ["quota"]
 
 
-def test_the_table_of_audit_events_names_the_user_and_not_only_its_account(nodes: Administered) -> None:
+def test_the_table_of_audit_events_names_the_user_and_not_only_its_account(nodes: Nodes) -> None:
     nodes.amberio("iam", "groups", "create", "by-a-user", **nodes.user("erin", ["iam:CreateGroup"], ["*"]))
     assert "user/erin" in nodes.amberio("audit", "list", "--search", "by-a-user").out

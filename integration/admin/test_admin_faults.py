@@ -12,36 +12,38 @@ from pathlib import Path
 
 import pytest
 
-from integration.apis.test_bad_input import fill, small_disk  # noqa: F401
-from integration.cluster.test_rolling_restart import Client, LoadBalancer, repeating
-from integration.support.administered import Administered
-from integration.support.cluster import SECRET, running, wait_until
+from integration.support import presets
+from integration.support.cluster import SECRET, Nodes, running, wait_until
+from integration.support.disks import fill
+from integration.support.load import Client, LoadBalancer, repeating
 
 pytestmark = pytest.mark.gate
 
-OPEN = {"native": {"anonymous": True}, "archive": {}}
+OPEN = {"native": {"anonymous": True}, "archive": None}
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
-    made = Administered(tmp_path_factory.mktemp("faults"), 3, more=OPEN, trace=True, healing={"enabled": False})
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    made = Nodes(
+        tmp_path_factory.mktemp("faults"), 3, preset=presets.CLOSED, more=OPEN, trace=True, healing={"enabled": False}
+    )
     with running(made):
         yield made
 
 
 @pytest.fixture
-def nodes(cluster: Administered) -> Administered:
+def nodes(cluster: Nodes) -> Nodes:
     cluster.wait_for("healthy")
     return cluster
 
 
 @pytest.mark.deep
-def test_an_open_native_api_does_not_open_the_admin_api(nodes: Administered) -> None:
+def test_an_open_native_api_does_not_open_the_admin_api(nodes: Nodes) -> None:
     assert nodes.ask("n1", "GET", "/_admin/v1/cluster").status == 403
 
 
 @pytest.mark.deep
-def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes(nodes: Administered) -> None:
+def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes(nodes: Nodes) -> None:
     nodes.request("PUT /durable")
     acknowledged, numbers = [0], itertools.count(1)
 
@@ -60,7 +62,7 @@ def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes
 
 
 @pytest.mark.deep
-def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Administered, tmp_path: Path) -> None:
+def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Nodes, tmp_path: Path) -> None:
     nodes.kill("n3")
     nodes.wait_for("degraded")
     nodes.json("limits", "set", "AKIABOB", "--requests", 0.001)
@@ -82,7 +84,7 @@ def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Admi
 
 
 @pytest.mark.deep
-def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing(nodes: Administered) -> None:
+def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing(nodes: Nodes) -> None:
     for node in ("n2", "n3"):
         os.kill(nodes.pid(node), signal.SIGSTOP)
     try:
@@ -98,7 +100,7 @@ def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing
 
 
 @pytest.mark.deep
-def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: Administered, tmp_path: Path) -> None:
+def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: Nodes, tmp_path: Path) -> None:
     for body in (b"1", b"2"):
         nodes.put("n1", "forged", body)
     nodes.wait_until_replicated("forged")
@@ -124,7 +126,7 @@ def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: A
 
 @pytest.mark.deep
 def test_a_rolling_restart_under_load_fails_no_request(tmp_path: Path) -> None:
-    nodes = Administered(tmp_path, 3, more=OPEN, limits={"lame_duck_s": 3})
+    nodes = Nodes(tmp_path, 3, preset=presets.CLOSED, more=OPEN, limits={"lame_duck_s": 3})
     with running(nodes):
         nodes.wait_for("healthy")
         nodes.request("PUT /load")  # each write then reads the bucket, under a lease
@@ -143,7 +145,7 @@ def test_a_rolling_restart_under_load_fails_no_request(tmp_path: Path) -> None:
 
 
 def test_a_node_comes_back_from_an_intact_backup_only(tmp_path: Path) -> None:
-    nodes, body = Administered(tmp_path, 1, more=OPEN), os.urandom(300_000)
+    nodes, body = Nodes(tmp_path, 1, preset=presets.CLOSED, more=OPEN), os.urandom(300_000)
     backup, damaged = tmp_path / "n1.zip", tmp_path / "damaged.zip"
     with running(nodes):
         which = ("--conf", nodes.config("n1"))
@@ -162,11 +164,11 @@ def test_a_node_comes_back_from_an_intact_backup_only(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-def test_a_configuration_moves_to_a_new_cluster_with_the_same_master_key(nodes: Administered, tmp_path: Path) -> None:
+def test_a_configuration_moves_to_a_new_cluster_with_the_same_master_key(nodes: Nodes, tmp_path: Path) -> None:
     user, backup = nodes.user("mover", ["admin:Get*"], ["*"]), tmp_path / "backup.json"
     nodes.json("backup", "config", backup)
     other = {"auth": {"cluster_secret": "that-of-another-cluster"}}
-    new = Administered(tmp_path, 1, more=other)
+    new = Nodes(tmp_path, 1, preset=presets.CLOSED, more=other)
     with running(new):
         assert "needs the master keys" in new.amberio("restore", "config", backup).err
         new.more = other | {"encryption": {"keys": [{"secret": SECRET}]}}
@@ -177,8 +179,8 @@ def test_a_configuration_moves_to_a_new_cluster_with_the_same_master_key(nodes: 
 
 
 @pytest.mark.deep
-def test_on_a_full_disk_changes_go_on_and_are_audited_later(small_disk: Path, tmp_path: Path) -> None:  # noqa: F811
-    nodes = Administered(tmp_path, 1, more={"audit": {"directory": str(small_disk)}})
+def test_on_a_full_disk_changes_go_on_and_are_audited_later(small_disk: Path, tmp_path: Path) -> None:
+    nodes = Nodes(tmp_path, 1, preset=presets.CLOSED, more={"audit": {"directory": str(small_disk)}})
     with running(nodes):
         nodes.request("PUT /before")
         filler = fill(small_disk)

@@ -16,12 +16,11 @@ from urllib.parse import quote
 import boto3
 import pytest
 
-from integration.cluster.test_rolling_restart import repeating
-from integration.support.administered import Administered
+from integration.support import presets
 from integration.support.browser import PLAIN_HOST, Console, chromium
-from integration.support.changing import Changing
 from integration.support.clients import AWKWARD
-from integration.support.cluster import running
+from integration.support.cluster import Nodes, running
+from integration.support.load import repeating
 from integration.support.packages import ROOT, need
 
 pytestmark = pytest.mark.clients
@@ -32,8 +31,8 @@ try { document.title = "stolen " + sessionStorage.getItem("credentials") } catch
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
-    made = Administered(tmp_path_factory.mktemp("console"), 3, trace=True)
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    made = Nodes(tmp_path_factory.mktemp("console"), 3, preset=presets.CLOSED, trace=True)
     with running(made):
         made.wait_for("healthy")
         for bucket in ("photos", "backups", "lakehouse"):
@@ -43,7 +42,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
 
 
 @pytest.fixture(scope="module")
-def s3(nodes: Administered) -> Any:
+def s3(nodes: Nodes) -> Any:
     session = boto3.Session("AKIAROOT", "AKIAROOT-secret", region_name="us-east-1")
     return session.client("s3", endpoint_url=f"http://127.0.0.1:{nodes.ports['n2']}")
 
@@ -55,7 +54,7 @@ def tab() -> Iterator[Any]:
 
 
 @pytest.fixture
-def console(tab: Any, nodes: Administered) -> Iterator[Console]:
+def console(tab: Any, nodes: Nodes) -> Iterator[Console]:
     console = Console(tab, f"http://{PLAIN_HOST}:{nodes.ports['n1']}")
     yield console
     tab.goto(f"{console.origin}/_/api/v1/healthz")
@@ -85,7 +84,7 @@ def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(conso
     assert console.page.evaluate(script, texts) == [hmac.digest(*[text.encode()] * 2, "sha256").hex() for text in texts]
 
 
-def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Administered) -> None:
+def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Nodes) -> None:
     nodes.json("catalog", "namespaces", "create", "lakehouse.sales.eu")
     table = b'{"name": "orders", "schema": {"type": "struct", "fields": [{"id": 1, "name": "price", "type": "long"}]}}'
     assert nodes.request("POST /iceberg/v1/lakehouse/namespaces/sales%1Feu/tables", table).status == 200
@@ -107,7 +106,7 @@ def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, n
 
 
 def test_files_are_uploaded_previewed_shared_deleted_and_restored(
-    console: Console, nodes: Administered, tmp_path: Path
+    console: Console, nodes: Nodes, tmp_path: Path
 ) -> None:
     large, picture = tmp_path / "video archive.bin", ROOT / "docs/verify/report.png"
     large.write_bytes(os.urandom(17 * 1024 * 1024))
@@ -146,9 +145,7 @@ def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console.inspect("buckets")
 
 
-def test_any_name_is_shown_as_it_is_and_a_folder_is_deleted_with_all_of_them(
-    console: Console, nodes: Administered
-) -> None:
+def test_any_name_is_shown_as_it_is_and_a_folder_is_deleted_with_all_of_them(console: Console, nodes: Nodes) -> None:
     names = {*AWKWARD, "<img src=x onerror=alert(1)>", ".."}
     for name in names:
         assert nodes.request(f"PUT /backups/odd/{quote(name)}", b"x").status == 200
@@ -160,7 +157,7 @@ def test_any_name_is_shown_as_it_is_and_a_folder_is_deleted_with_all_of_them(
     assert nodes.request("GET /backups").body.count(b"<Key>") == 1
 
 
-def test_a_stored_page_cannot_read_the_credentials(console: Console, nodes: Administered) -> None:
+def test_a_stored_page_cannot_read_the_credentials(console: Console, nodes: Nodes) -> None:
     nodes.request("PUT /lakehouse/thief.html", THIEF, content_type="text/html")
     console.sign_in("objects#bucket=lakehouse")
     console.press("thief.html")
@@ -266,7 +263,7 @@ def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypte
     console.sees("SSE-KMS, key alias/default")
 
 
-def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Console, nodes: Administered) -> None:
+def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Console, nodes: Nodes) -> None:
     dave = nodes.user("dave", ["s3:GetObject"], ["*"])
     console.sign_in("roles")
     console.submit("Create role", Name="auditor", Who="dave")
@@ -280,7 +277,7 @@ def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Co
     nodes.json("iam", "users", "delete", "dave", "--force")
 
 
-def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Administered) -> None:
+def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Nodes) -> None:
     console.sign_in("tenants")
     console.submit("Create tenant", Name="acme")
     key, secret = console.front.locator("pre").all_inner_texts()
@@ -300,7 +297,7 @@ def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console
     [("buckets", "Create bucket", "GET /{}"), ("users", "Create group", "GET /?Action=GetGroup&GroupName={}")],
 )
 def test_each_command_of_a_dialog_does_what_its_button_does(
-    console: Console, nodes: Administered, page: str, button: str, check: str
+    console: Console, nodes: Nodes, page: str, button: str, check: str
 ) -> None:
     need("curl")
     root = subprocess.check_output([ROOT / "ci/clients/install", "tools"], text=True).strip()
@@ -331,7 +328,7 @@ def test_verify_shows_the_verdict_and_a_timeline(console: Console) -> None:
     assert "What happened" in Path(download.value.path()).read_text()
 
 
-def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: Administered) -> None:
+def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: Nodes) -> None:
     console.sign_in("cluster")
     with repeating(lambda: (nodes.request("GET /photos/2026/notes.txt", at="n2"), time.sleep(0.05))):
         console.page.get_by_role("img", name=re.compile(r"Requests: peak [1-9]")).wait_for()
@@ -348,7 +345,7 @@ def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: A
 
 
 def test_a_page_that_is_open_follows_the_replacement_of_a_node(tab: Any, tmp_path: Path) -> None:
-    with running(Changing(tmp_path, 3, replication={"total_slots": 32})) as nodes:
+    with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, replication={"total_slots": 32})) as nodes:
         for number in range(100):
             nodes.put("n1", f"kept/{number}", b"meow")
         console = Console(tab, f"http://{PLAIN_HOST}:{nodes.ports['n1']}")
@@ -365,7 +362,7 @@ def test_a_page_that_is_open_follows_the_replacement_of_a_node(tab: Any, tmp_pat
         console.inspect("moving")
         nodes.json("members", "limit", "64M")
         nodes.json("members", "resume")
-        nodes.settle()
+        nodes.wait_until_moved()
         console.sees("3 of 3 nodes up")
         tab.goto("about:blank")
         assert console.errors == []

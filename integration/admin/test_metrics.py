@@ -2,32 +2,24 @@
 
 import ast
 import re
-from dataclasses import dataclass
 from pathlib import Path
 
 from impl import metrics
 from impl.metrics import FAMILIES
+from integration.support import presets
 from integration.support.cluster import Nodes, running
 from integration.support.packages import ROOT
 
-
-@dataclass
-class WithAll(Nodes):
-    """A node with everything that has metrics: several disks, an archive, and a log."""
-
-    def sections(self) -> dict[str, object]:
-        archive = self.root / "archive"
-        archive.mkdir(exist_ok=True)
-        log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged"]}
-        return {"archive": {"archive_type": "directory", "directory": {"path": str(archive)}}, "log": log}
-
-    def node_disks(self, node: str) -> list[dict[str, object]]:
-        return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
+SECTIONS = {
+    "archive": presets.DIRECTORY_ARCHIVE,
+    "log": {"backend": "file", "directory": "$ROOT/log", "buckets": ["logged"]},
+}
+"""With these and several disks, a node has everything that has metrics."""
 
 
 def test_a_node_serves_each_metric_of_the_table_and_no_other(tmp_path: Path) -> None:
-    with running(WithAll(tmp_path, 1)) as nodes:
-        text = nodes.ask("n1", "GET", "/_metrics").body.decode()
+    with running(Nodes(tmp_path, 1, more=SECTIONS, disk_names=("a", "b"))) as nodes:
+        text = nodes.scrape().decode()
     served = re.findall(r"^# TYPE (\S+?)(?:_total)? (counter|gauge|histogram)$", text, re.MULTILINE)
     assert set(served) == {(family.name, family.type) for family in FAMILIES}
     assert len(served) == len(FAMILIES)

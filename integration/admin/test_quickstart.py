@@ -8,67 +8,20 @@ import stat
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
 
 from integration.support.clients import ROOT, installed
-from integration.support.cluster import wait_until
+from integration.support.cluster import STOP_S, ServerProcess, server, wait_until
 from tracegen.backends.spawning import free_ports
 
-STOP_S = 30.0
-PROGRAM = (sys.executable, "-m", "impl.server")
 
-
-class Started:
-    """A running server; `printed` is all its output so far."""
-
-    def __init__(self, output: Path, command: Sequence[str], stdin: int) -> None:
-        self.output = output
-        with self.output.open("wb") as output_file:
-            self.process = subprocess.Popen(
-                command,
-                stdin=stdin, stdout=output_file, stderr=output_file, start_new_session=True,
-            )  # fmt: skip
-
-    @property
-    def printed(self) -> str:
-        return self.output.read_text()
-
-    def wait_until_printed(self, text: str) -> None:
-        wait_until(lambda: text in self.printed or self.process.poll() is not None)
-        assert text in self.printed, self.printed
-
-    def paste(self, environment: dict[str, str]) -> str:
-        """Run every command line that it printed for that, and return their output. Each must succeed by itself."""
-        lines = re.findall("^  (.*)$", self.printed, re.MULTILINE)
-        assert [line for line in lines if " aws " in line] and [line for line in lines if line.startswith("curl")]
-        done = [subprocess.run(["bash", "-c", line], env=environment, capture_output=True, text=True) for line in lines]
-        assert [each.stderr for each in done if each.returncode] == []
-        return "".join(each.stdout for each in done)
-
-    def interrupt(self) -> int:
-        """Send Ctrl-C; return the exit code."""
-        self.process.send_signal(signal.SIGINT)
-        return self.process.wait(STOP_S)
-
-
-def quickstart(directory: Path, *options: str, stdin: int = subprocess.DEVNULL) -> AbstractContextManager[Started]:
+def quickstart(
+    directory: Path, *options: str, stdin: int = subprocess.DEVNULL
+) -> AbstractContextManager[ServerProcess]:
     return server(directory.with_name("output"), "quickstart", str(directory), *options, stdin=stdin)
-
-
-@contextmanager
-def server(
-    output: Path, *typed: str, stdin: int = subprocess.DEVNULL, program: Sequence[str] = PROGRAM
-) -> Iterator[Started]:
-    started = Started(output, [*program, *typed], stdin)
-    try:
-        yield started
-    finally:
-        started.process.kill()
-        started.process.wait(STOP_S)
 
 
 @pytest.fixture

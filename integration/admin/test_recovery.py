@@ -41,8 +41,8 @@ class Site(Logged):
     def sections(self) -> dict[str, object]:
         sections: dict[str, Any] = super().sections()
         sections["log"] = sections["log"] | {"buckets": self.logged} if self.logged else {}
-        sections["archive"] |= {"mode": "write_through", **self.archive}
-        sections["s3"] |= node_with_targets(self.root).s3 or {}
+        sections["archive"] = {"mode": "write_through", **self.archive}
+        sections["s3"] = node_with_targets(self.root).s3
         keys = [{"name": "default", "secret": secret} for secret in self.secrets]
         return sections | {"encryption": {"keys": keys, "rotation_grace_s": 0.01}}
 
@@ -161,7 +161,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
         assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
         assert all("log.buckets hides" in nodes.amberio("iam", "tenants", "delete", name).err for name in uploads)
         assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
-        wait_until(lambda: b"gc_passes_total 0" not in nodes.request("GET /_metrics").body)
+        wait_until(lambda: b"gc_passes_total 0" not in nodes.scrape())
 
         nodes.restart(logged=("first",), secrets=(NEW,))
         for bucket, upload in uploads.items():
@@ -300,7 +300,7 @@ def test_a_log_whose_archive_is_lost_is_reported_and_not_trimmed(tmp_path: Path)
         wait_until(lambda: (status := nodes.status())["hwm"] == status["last"])
         next(tmp_path.glob("archive/**/*amberio-log*")).rename(tmp_path / "lost")
         assert nodes.amberio("durability").code == 1
-        wait_until(lambda: b"s3_shipping_errors_total 0" not in nodes.request("GET /_metrics").body)
+        wait_until(lambda: b"s3_shipping_errors_total 0" not in nodes.scrape())
         nodes.close()
         shutil.rmtree(tmp_path / "disks")
         nodes.start()

@@ -15,6 +15,7 @@ import pytest
 
 from impl.model import slot_of
 from integration.support.cluster import BLOBS, Nodes, Reply, blob, running, wait_until
+from integration.support.disks import fill
 
 pytestmark = pytest.mark.gate
 
@@ -138,27 +139,6 @@ def test_a_data_directory_in_use_is_named_with_its_process(nodes: Nodes, tmp_pat
     assert f"process {nodes.pid('n1')} uses this data directory" in ended.stderr
 
 
-@pytest.fixture
-def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 12 MiB."""
-    directory = tmp_path / "small"
-    directory.mkdir()
-    mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", str(directory)], capture_output=True)
-    if mounted.returncode != 0:
-        pytest.skip(f"a small disk needs the right to mount: {mounted.stderr.decode().strip()}")
-    yield directory
-    subprocess.run(["umount", "-l", str(directory)], check=True)
-
-
-def fill(disk: Path) -> Path:
-    """Write a file that takes all free space."""
-    filler = disk / "filler"
-    with filler.open("wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
-        while True:
-            file.write(bytes(4096))
-    return filler
-
-
 def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_room(
     tmp_path: Path, small_disk: Path
 ) -> None:
@@ -171,7 +151,7 @@ def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_
             assert nodes.get("n1", "kept").body == b"kept"
             health = nodes.ask("n1", "GET", "/_/api/v1/healthz").json
             assert (health["status"], health["disks"]) == ("degraded", [{"disk": 1, "status": "full"}])
-            assert '\namberio_disk_full{disk="1"} 1.0\n' in nodes.ask("n1", "GET", "/_metrics").body.decode()
+            assert '\namberio_disk_full{disk="1"} 1.0\n' in nodes.scrape().decode()
             refused = nodes.put("n1", "more", os.urandom(60_000))  # before either side times out (60 s, 600 s)
             assert (refused.status, refused.code) == (507, "DiskFull")
             nodes.kill("n1")

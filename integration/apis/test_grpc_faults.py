@@ -14,11 +14,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from impl import metrics
 from impl.tests.moved import assert_moved, moved
-from integration.apis.test_bad_input import fill, small_disk  # noqa: F401 - a fixture
-from integration.s3.test_tls import certificate
 from integration.support.cluster import running, wait_until
+from integration.support.disks import fill
 from integration.support.grpc_client import OPTIONS, TIMEOUT_S, Client, GrpcNodes, channel_to, credentials, status
-from tracegen.backends.spawning import free_ports
+from integration.support.tls import certificate
 
 pytestmark = pytest.mark.deep
 BUCKET = {"name": "bucket"}
@@ -66,7 +65,7 @@ def test_a_node_without_a_quorum_says_so_and_acknowledged_writes_survive_kills(t
         assert nodes.grpc("n3").call("PutObject", "bucket/a", data=b"kept", write_id="w") == put
 
 
-def test_a_full_disk_refuses_writes_and_serves_reads(tmp_path: Path, small_disk: Path) -> None:  # noqa: F811
+def test_a_full_disk_refuses_writes_and_serves_reads(tmp_path: Path, small_disk: Path) -> None:
     nodes = GrpcNodes(tmp_path, 1, disks={"n1": small_disk / "data"})
     with running(nodes):
         client = nodes.grpc()
@@ -120,12 +119,9 @@ def test_a_client_that_stops_sending_or_reading_loses_its_call(tmp_path: Path) -
 
 
 def test_policies_see_whether_a_call_came_by_tls_and_the_relay_cannot_be_skipped(tmp_path: Path) -> None:
-    nodes, files = GrpcNodes(tmp_path, 1), certificate(tmp_path, "own")
-    ports = dict(
-        zip(("bind_addr", "tls_bind_addr", "grpc_bind_addr"), (nodes.ports["n1"], *free_ports(2)), strict=True)
-    )
-    node = {"node_id": "n1", "disks": nodes.node_disks("n1")} | {key: f"127.0.0.1:{at}" for key, at in ports.items()}
-    nodes.more = {"initial_cluster": {"nodes": [node]}, "tls": files}
+    files = certificate(tmp_path, "own")
+    nodes = GrpcNodes(tmp_path, 1, listeners=("tls", "grpc"), more={"tls": files})
+    ports = {"plain": nodes.ports["n1"]} | {kind: port for (_, kind), port in nodes.listener_ports.items()}
     trust = grpc.ssl_channel_credentials(Path(files["certificate_file"]).read_bytes())
     condition = {"Bool": {"aws:SecureTransport": "true"}}
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::bucket/*"}
@@ -133,8 +129,9 @@ def test_policies_see_whether_a_call_came_by_tls_and_the_relay_cannot_be_skipped
         nodes.grpc().call("CreateBucket", bucket=BUCKET)
         policy = json.dumps({"Statement": [allow | {"Condition": condition}]})
         nodes.client().put_bucket_policy(Bucket="bucket", Policy=policy)
-        for key in ("tls_bind_addr", "grpc_bind_addr"):
-            Client(grpc.secure_channel(node[key], trust, OPTIONS), credentials("AKIABOB")).call("PutObject", "bucket/a")
+        for kind in nodes.listeners:
+            channel = grpc.secure_channel(f"127.0.0.1:{ports[kind]}", trust, OPTIONS)
+            Client(channel, credentials("AKIABOB")).call("PutObject", "bucket/a")
         with status("PERMISSION_DENIED"):
             nodes.grpc("n1", credentials("AKIABOB")).call("PutObject", "bucket/a")
         sockets = psutil.Process(nodes.pid("n1")).net_connections()

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from checker.history.amberio.model import find_anomalies
-from integration.s3.test_traces import history, verified
+from integration.support.runs import history, verified
 from integration.traces.recombination import run_of_processes
 from tracegen.systems.amberio.workload.mixed import APIS, api_for
 

@@ -1,18 +1,15 @@
 """A node's memory is bounded, whatever the size of the object that passes through it."""
 
-import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from integration.support.cluster import Nodes, blob, running
+from integration.support.cluster import PEAK_MIB, Nodes, blob, peak_mib, running
 
 pytestmark = pytest.mark.deep
 
 PIECE = bytes(range(256)) * 4096
 SIZE_BYTES = 512 * 1024 * 1024
-PEAK_MIB = 200
 
 
 @pytest.fixture(scope="module")
@@ -29,9 +26,3 @@ def test_half_a_gib_through_three_nodes_leaves_each_below_200_mib(nodes: Nodes) 
     received = nodes.measure("n2", blob("large"), timeout_s=120)
     assert received == SIZE_BYTES
     assert {node: peak_mib(nodes.pid(node)) < PEAK_MIB for node in nodes.names} == dict.fromkeys(nodes.names, True)
-
-
-def peak_mib(pid: int) -> int:
-    match = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())
-    assert match is not None
-    return int(match[1]) // 1024

@@ -21,12 +21,12 @@ from impl.api.iceberg.api import OPERATIONS as CATALOG_ROWS
 from impl.api.sharing.api import ROUTES as SHARING_ROUTES
 from impl.request_scope import FREE_BYTES
 from impl.tests.moved import assert_moved
-from integration.access.test_unauthorized import BUCKET, KEY, routing_headers, served
-from integration.apis.test_memory import peak_mib
 from integration.lakehouse.iceberg_rig import new, setting
-from integration.support.closed_nodes import ClosedNodes, token
-from integration.support.cluster import blob, running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, blob, peak_mib, running, wait_until
 from integration.support.grpc_client import channel_to, messages
+from integration.support.operations import BUCKET, KEY, routing_headers, served
+from integration.support.presets import Preset, token
 
 pytestmark = pytest.mark.gate
 
@@ -52,18 +52,13 @@ SIGNED_OVER_THE_BODY = {("POST", "/")}
 
 
 @dataclass
-class Node(ClosedNodes):
-    def sections(self) -> dict[str, object]:
-        s3 = {"credentials_file": str(self.keys), "simple_keys": True}
-        return super().sections() | {"s3": s3, "grpc": {"enabled": True}, "archive": {}}
+class Node(Nodes):
+    preset: Preset = presets.CLOSED
 
     def ok(self, who: str, method: str, target: str, document: object = None) -> Any:
         reply = self.ask_as(who, method, target, b"" if document is None else json.dumps(document).encode())
         assert reply.status < 300, reply
         return reply
-
-    def gauge(self, name: str) -> float:
-        return float(re.findall(rf"\namberio_{name} (\S+)", self.ok("root", "GET", "/_metrics").body.decode())[0])
 
     def workers(self) -> set[str]:
         return set(Path("/proc/{0}/task/{0}/children".format(self.pid("n1"))).read_text().split())
@@ -90,7 +85,11 @@ class Reader(NamedTuple):
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     limits = {name: size_mib * MIB for name, size_mib in BUDGETS_MIB.items()} | {"documents_wait_s": 3}
-    with running(started := Node(tmp_path_factory.mktemp("overload"), 1, limits=limits)):
+    with running(
+        started := Node(
+            tmp_path_factory.mktemp("overload"), 1, limits=limits, more={**presets.GRPC.sections, "archive": None}
+        )
+    ):
         for who, bucket in (("alice", BUCKET), ("bob", "bobs")):
             started.ok(who, "PUT", f"/{bucket}")
             started.ok(who, "POST", f"/iceberg/v1/{bucket}/namespaces", {"namespace": ["x"]})
@@ -116,8 +115,8 @@ def readers(node: Node) -> list[Reader]:
                 with node.begin(who, method, target, f"Content-Length: {size_bytes}", "Expect: 100-continue") as sent:
                     if sent.recv(12) != b"HTTP/1.1 100":
                         continue
-                    found.append(Reader(who, method, target, size_bytes, node.gauge("document_bytes")))
-                wait_until(lambda: not node.gauge("document_bytes"))
+                    found.append(Reader(who, method, target, size_bytes, node.total("document_bytes")))
+                wait_until(lambda: not node.total("document_bytes"))
                 break
     return found
 
@@ -131,8 +130,8 @@ def within_limits(node: Node) -> Iterator[ExitStack]:
         node.ok("bob", "PUT", "/bobs/object", "x" * MIB)
         node.ok("bob", "GET", "/bobs?list-type=2")
         node.ok("bob", "POST", "/iceberg/v1/bobs/namespaces/x/tables/x", setting(large="x" * 4 * FREE_BYTES))
-    wait_until(lambda: node.gauge("http_in_flight") == 1 and not node.gauge("grpc_in_flight"), timeout_s=300)
-    assert not node.gauge("document_bytes") and not node.gauge("workers_busy")
+    wait_until(lambda: node.total("http_in_flight") == 1 and not node.total("grpc_in_flight"), timeout_s=300)
+    assert not node.total("document_bytes") and not node.total("workers_busy")
     assert peak_mib(node.pid("n1")) < NODE_MIB
 
 
@@ -217,7 +216,7 @@ def test_endless_commits_take_half_of_the_workers_until_their_client_disconnects
         for name in "abc":
             sent = node.begin("alice", "POST", f"{NAMESPACE}/tables/{name}", f"Content-Length: {len(body)}")
             connections.enter_context(sent).sendall(body)
-        wait_until(lambda: node.gauge("workers_busy") == 2)
+        wait_until(lambda: node.total("workers_busy") == 2)
         assert_moved(node.ok("root", "GET", "/_metrics").body, metrics.DOCUMENT_BYTES, metrics.WORKERS_BUSY)
         busy = node.workers()
     wait_until(lambda: len(busy - node.workers()) >= 2)
@@ -254,11 +253,10 @@ def test_a_body_of_unknown_length_is_stored_if_it_fits_the_quota_and_else_leaves
 
 
 def test_the_catalog_and_sharing_can_be_switched_off(tmp_path: Path) -> None:
-    class Without(ClosedNodes):
-        def sections(self) -> dict[str, object]:
-            return super().sections() | {"catalog": {"enabled": False}, "sharing": {"enabled": False}}
 
-    with running(node := Without(tmp_path, 1)):
+    with running(
+        node := Nodes(tmp_path, 1, preset=presets.CLOSED.plus(catalog={"enabled": False}, sharing={"enabled": False}))
+    ):
         for target, setting_name in (("/iceberg/v1/config", b"catalog"), ("/_/delta-sharing/v1/shares", b"sharing")):
             reply = node.ask_as("root", "GET", target)
             assert reply.status == 404 and setting_name + b".enabled" in reply.body

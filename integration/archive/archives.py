@@ -21,8 +21,9 @@ from impl.archive.tree import ArchiveTree, ObjectMetadata
 from impl.config.tiers import S3ArchiveSettings
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ArchiveUnavailable
+from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
-from integration.support.s3_cluster import KEYS, S3Nodes
+from integration.support.presets import KEYS
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.systems.amberio.sim.archive import Faults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
@@ -119,7 +120,7 @@ def in_s3(moto: Moto, limits: ArchiveLimits = LIMITS) -> Iterator[Opened]:
 
 
 @contextmanager
-def in_own_server(nodes: S3Nodes) -> Iterator[Opened]:
+def in_own_server(nodes: Nodes) -> Iterator[Opened]:
     """A bucket of another Amberio cluster, which takes every key that S3 allows."""
     name = f"bucket-{next(_buckets)}"
     nodes.client().create_bucket(Bucket=name)

@@ -28,7 +28,7 @@ from impl.errors import (
     RangeNotSatisfiable,
 )
 from integration.archive.archives import KINDS, PART_BYTES, Opened, opened
-from integration.support.moto_server import Moto, running
+from integration.support.moto_server import Moto, in_xml, running
 
 pytestmark = pytest.mark.gate
 
@@ -332,11 +332,6 @@ class Conformance(RuleBasedStateMachine):
     @invariant()
     def the_model_is_never_empty(self) -> None:
         assert all(self.model.values())
-
-
-def in_xml(key: str) -> str:
-    """The key without characters that XML cannot represent, or that moto cannot find. S3 supports them all."""
-    return key.translate(dict.fromkeys((*range(0x09), *range(0x0A, 0x20), 0xFFFE, 0xFFFF), "-"))
 
 
 def fits(kept: Kept | None, conditions: dict[str, Any]) -> bool:

@@ -1,6 +1,5 @@
 """An archive that always refuses some objects, or is away: no client waits for it, and operators can see and fix it."""
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -74,7 +73,7 @@ def test_a_client_that_writes_through_learns_that_the_archive_refuses_its_object
             assert b"<Code>NotArchived</Code>" in refused.body and b"403" in refused.body
             assert nodes.ask("n1", "GET", "/bucket/private/a").body == b"kept"
             assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 1
-            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.QUARANTINED)
+            assert_moved(nodes.scrape(), metrics.QUARANTINED)
             moto.trouble = lambda _: "refuse"
             assert nodes.ask("n1", "PUT", "/bucket/public", b"kept").status == 503
 
@@ -122,17 +121,12 @@ def test_a_key_that_no_archive_takes_is_refused_when_it_is_written(tmp_path: Pat
             assert nodes.ask("n1", "GET", blob("bucket/" + "k" * longest)).body == b"x"
 
 
-@dataclass
-class Mounted(Nodes):
-    """One node whose archive is a directory that may be unavailable."""
-
-    def sections(self) -> dict[str, object]:
-        archive = {"archive_type": "directory", "directory": {"path": str(self.root / "mount")}, "mode": "write_back"}
-        return {"archive": archive}
+MOUNTED = {"archive_type": "directory", "directory": {"path": "$ROOT/mount"}, "mode": "write_back"}
+"""An archive in a directory that may be unavailable."""
 
 
 def test_a_node_starts_and_serves_without_its_archive_and_ships_when_that_is_back(tmp_path: Path) -> None:
-    nodes = Mounted(tmp_path, 1)
+    nodes = Nodes(tmp_path, 1, more={"archive": MOUNTED})
 
     def health() -> tuple[Any, ...]:
         reply = nodes.ask("n1", "GET", "/_/api/v1/healthz")
@@ -142,7 +136,7 @@ def test_a_node_starts_and_serves_without_its_archive_and_ships_when_that_is_bac
         wait_until(lambda: health() == (200, "degraded", "away"), "its health does not show it")
         assert nodes.put("n1", "a", b"waits").status == 201 and nodes.get("n1", "a").body == b"waits"
         assert "no directory" in nodes.ask("n1", "GET", STATE).json["trouble"]
-        assert b"amberio_archive_up 0.0" in nodes.ask("n1", "GET", "/_metrics").body
+        assert b"amberio_archive_up 0.0" in nodes.scrape()
         (tmp_path / "mount").mkdir()
         wait_until(lambda: health() == (200, "ok", None), "it does not see that the archive is back")
         wait_until(lambda: nodes.ask("n1", "GET", STATE).json["pending"] == 0, "nothing is shipped")

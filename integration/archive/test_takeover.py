@@ -20,11 +20,10 @@ from impl.node.tests.test_importer import Cluster, importer_of
 from impl.s3_errors import InvalidBucketName
 from impl.services.rules.bucket import Tag, check_bucket_name
 from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
-from integration.archive.test_archive import in_xml
+from integration.support import presets
+from integration.support.cluster import Nodes, wait_until
 from integration.support.cluster import running as running_nodes
-from integration.support.cluster import wait_until
-from integration.support.moto_server import Moto, running
-from integration.support.s3_cluster import S3Nodes, cluster
+from integration.support.moto_server import Moto, in_xml, running
 
 pytestmark = pytest.mark.gate
 
@@ -39,9 +38,8 @@ EXAMPLES = {"directory": 15, "simulated": 40, "s3": 1, "own server": 3}
 
 
 @pytest.fixture(scope="module")
-def own_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
-    with running_nodes(cluster(tmp_path_factory.mktemp("archive"), 1)) as nodes:
-        assert isinstance(nodes, S3Nodes)
+def own_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running_nodes(Nodes(tmp_path_factory.mktemp("archive"), 1, preset=presets.S3)) as nodes:
         yield nodes
 
 
@@ -72,7 +70,7 @@ async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucke
 
 
 @pytest.mark.parametrize("kind", EXAMPLES)
-def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Moto, own_server: S3Nodes) -> None:
+def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Moto, own_server: Nodes) -> None:
     """Row A5."""
 
     @settings(max_examples=EXAMPLES[kind], deadline=None, suppress_health_check=list(HealthCheck))

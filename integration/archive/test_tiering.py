@@ -31,7 +31,6 @@ def moto() -> Iterator[Moto]:
 def back(moto: Moto, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TieredNodes]:
     """Three nodes in write-back mode."""
     with running(tiered(moto, tmp_path_factory.mktemp("back"), 3, mode="write_back")) as started:
-        assert isinstance(started, TieredNodes)
         yield started
 
 
@@ -39,7 +38,6 @@ def back(moto: Moto, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tiere
 def through(moto: Moto, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TieredNodes]:
     """Three nodes in write-through mode."""
     with running(tiered(moto, tmp_path_factory.mktemp("through"), 3, mode="write_through")) as started:
-        assert isinstance(started, TieredNodes)
         yield started
 
 
@@ -160,7 +158,7 @@ def test_parts_that_no_replica_has_come_from_the_archive_once_and_stay(moto: Mot
         )
     assert [reply.body for reply in replies] == [LARGE[at : at + 100] for at in range(0, 8000, 1000)]
     assert sum(request.startswith("GET") for request in moto.seen) == 1
-    assert_moved(through.ask("n1", "GET", "/_metrics").body, metrics.FETCHES_SHARED)
+    assert_moved(through.scrape(), metrics.FETCHES_SHARED)
     moto.reset()
     assert through.ask("n1", "GET", blob("evicted")).body == LARGE
     assert moto.seen == []

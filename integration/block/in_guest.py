@@ -49,7 +49,7 @@ def test_the_kernels_nvme_initiator_uses_every_command_and_goes_on_when_a_node_d
 ) -> None:
     nodes.do("volumes snapshots clone linux@installed initiator")
     nodes.do("volumes create shared 16M")
-    portals = [f"-t tcp -a {HOST} -s {nodes.block_ports[node, 'nvme']} {IDENTITY}" for node in ("n1", "n2")]
+    portals = [f"-t tcp -a {HOST} -s {nodes.listener_ports[node, 'nvme']} {IDENTITY}" for node in ("n1", "n2")]
     device = "/dev/nvme0n1"
     with booted(built, nodes.nbd("initiator", "n3")) as guest:
 

@@ -50,7 +50,7 @@ def test_an_ext4_image_survives_its_gateway_and_is_whole_in_a_flattened_clone(
     run("e2fsck", "-fn", tmp_path / "back")
     run("debugfs", "-R", f"dump /file {tmp_path}/dumped", tmp_path / "back")
     assert (tmp_path / "dumped").read_bytes() == content
-    assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.VOLUME_COLLECTED_BYTES)
+    assert_moved(nodes.scrape(), metrics.VOLUME_COLLECTED_BYTES)
 
 
 def test_fio_verifies_its_random_writes_after_all_nodes_were_killed(nodes: BlockNodes) -> None:
@@ -75,7 +75,7 @@ def test_images_and_incremental_backups_come_back_as_they_were(nodes: BlockNodes
     qemu_io(nodes.nbd("data"), "write 7M 8k", "discard 64k 64k")
     nodes.do("volumes snapshots create data@two")
     increment = "volumes snapshots backup data@two s3://backups/data --since one"
-    assert "a backup is missing" in nodes.amberio(increment).err
+    assert "a backup is missing" in nodes.amberio(*increment.split()).err
     assert nodes.do("volumes snapshots backup data@one s3://backups/data")["stored_bytes"] > MIB
     assert 8192 < nodes.do(increment)["stored_bytes"] < 9000
     nodes.do("volumes snapshots restore s3://backups/data/two restored", "n2")
@@ -86,24 +86,24 @@ def test_images_and_incremental_backups_come_back_as_they_were(nodes: BlockNodes
     nodes.do("volumes snapshots rollback data@one")
     assert_identical(image, nodes.nbd("data"))
     assert (
-        "two" in nodes.amberio("volumes snapshots list data").out
-        and "snapshots" in nodes.amberio("volumes delete data").err
+        "two" in nodes.amberio("volumes", "snapshots", "list", "data").out
+        and "snapshots" in nodes.amberio("volumes", "delete", "data").err
     )
 
 
 def test_limits_show_in_statistics_and_metrics(nodes: BlockNodes) -> None:
     for line in ("create slow 1M", "qos slow --iops 50 --burst 0", "qos slow --bandwidth 10M", "set slow --resizable"):
         nodes.do(f"volumes {line}")
-    assert "50 IOPS, 10.0 MiB/s, resizable" in nodes.amberio("volumes list").out
+    assert "50 IOPS, 10.0 MiB/s, resizable" in nodes.amberio("volumes", "list").out
     qemu_io(nodes.nbd("slow", "n2"), "write -P 7 0 128k", "read -P 7 0 4k")
     assert nodes.do("volumes stats slow")["n2"]["operations"]["write"]["size_bytes"] == 128 * 1024
     beyond = json.dumps({"pieces": [{"start": 0, "end": 2 * MIB}]}).encode()
     assert nodes.do("volumes detach slow")["node"] is None
     assert nodes.ask_as("root", "POST", "/_admin/v1/volumes/slow/delta", beyond).status == 416
-    assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.VOLUME_ERRORS)
+    assert_moved(nodes.scrape(), metrics.VOLUME_ERRORS)
     assert nodes.do("volumes attach slow n2")["node"] == "n2"
     assert_moved(
-        nodes.ask("n2", "GET", "/_metrics").body,
+        nodes.scrape("n2"),
         metrics.VOLUME_REQUEST_SECONDS,
         metrics.VOLUME_BYTES,
         metrics.VOLUME_THROTTLED_SECONDS,

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from integration.access.test_peer_port import of_an_authority
 from integration.block.nodes import BlockNodes, run
 from integration.support.cluster import running
 from integration.support.packages import need
+from integration.support.tls import of_an_authority
 
 pytestmark = pytest.mark.clients
 

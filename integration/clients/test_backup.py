@@ -25,7 +25,7 @@ from integration.support.clients import (  # noqa: F401
     tree,
 )
 from integration.support.packages import need
-from integration.support.s3_cluster import KEYS
+from integration.support.presets import KEYS
 
 pytestmark = [pytest.mark.clients, on_three_nodes]
 

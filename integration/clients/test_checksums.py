@@ -9,10 +9,10 @@ import pytest
 import urllib3
 from awscrt import checksums
 
-from integration.s3.test_tls import TlsNodes
-from integration.s3.test_tls import nodes as nodes
 from integration.support.encrypting import CUSTOMER, content
-from integration.support.s3_cluster import refused
+from integration.support.s3_fixtures import refused
+from integration.support.tls import TlsNodes
+from integration.support.tls import nodes as nodes
 
 pytestmark = [pytest.mark.clients, pytest.mark.parametrize("nodes", ["direct"], indirect=True)]
 

@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 
 from impl.access.tests.policies import S3, deny, document
+from integration.support import presets
 from integration.support.clients import KEY_ID, attempt, large_file, md5_of, run
-from integration.support.cluster import running
-from integration.support.encrypting import CUSTOMER_KEY, READING, EncryptingNodes, mode_of
+from integration.support.cluster import Nodes, running
+from integration.support.encrypting import CUSTOMER_KEY, READING, mode_of
 from integration.support.packages import from_conda_forge
-from integration.support.s3_cluster import KEYS
+from integration.support.presets import KEYS
 
 pytestmark = [pytest.mark.clients, pytest.mark.deep]
 OPTIONS = {
@@ -22,13 +23,13 @@ SSE = "s3:x-amz-server-side-encryption"
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EncryptingNodes]:
-    with running(started := EncryptingNodes(tmp_path_factory.mktemp("mc"), 1)):
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(started := Nodes(tmp_path_factory.mktemp("mc"), 1, preset=presets.ENCRYPTING)):
         yield started
 
 
 @pytest.mark.parametrize("mode", OPTIONS)
-def test_70_mb_are_encrypted_in_parts(nodes: EncryptingNodes, mode: str, tmp_path: Path) -> None:
+def test_70_mb_are_encrypted_in_parts(nodes: Nodes, mode: str, tmp_path: Path) -> None:
     mc, s3, md5 = from_conda_forge("mc", "minio-client"), nodes.client(), large_file(tmp_path / "up", 70_000_000)
     url = s3.meta.endpoint_url.replace("//", f"//{KEY_ID}:{KEYS[KEY_ID]}@")
     environment = {"HOME": str(tmp_path), "MC_HOST_node": url}

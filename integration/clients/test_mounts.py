@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from integration.clients.test_rclone import environment as of_rclone
 from integration.support.clients import (
     SIZES,
     Place,
@@ -22,6 +21,7 @@ from integration.support.clients import (
     md5s_of,
     on_three_nodes,
     plant,
+    rclone_environment,
     spans,
     tool,
     tree,
@@ -49,7 +49,7 @@ def mounted(client: str, url: str, bucket: str, home: Path) -> Iterator[Path]:
     if client == "rclone":
         command = [tool("rclone"), "mount", f"s3:{bucket}", str(point), "--vfs-cache-mode=writes", "--vfs-write-back=0"]
         command += ["--buffer-size=0", "--vfs-read-chunk-size=256K"]
-    environment = keys_of(HOME=str(home), PATH=os.environ["PATH"]) | of_rclone(url)
+    environment = keys_of(HOME=str(home), PATH=os.environ["PATH"]) | rclone_environment(url)
     with (home / "log").open("wb") as log, subprocess.Popen(command, env=environment, stdout=log, stderr=log) as daemon:
         try:
             wait_until(lambda: daemon.poll() is not None or point.is_mount())

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from integration.support import presets
 from integration.support.clients import (
     SIZES,
     Place,
@@ -21,9 +22,8 @@ from integration.support.clients import (
     started,  # noqa: F401
     tree,
 )
-from integration.support.cluster import running
+from integration.support.cluster import Nodes, running
 from integration.support.encrypting import encrypt_by_default, selected
-from integration.support.s3_cluster import cluster
 
 pytestmark = pytest.mark.clients
 
@@ -75,7 +75,7 @@ def test_a_job_commits_as_with_hadoops_s3a_and_every_node_sees_each_step(place: 
 
 def test_a_node_that_has_pyarrow_runs_queries_of_parquet(tmp_path: Path) -> None:
     (tmp_path / "pyarrow").symlink_to(next(installed().glob("libraries/lib/*/site-packages/pyarrow")))
-    nodes = cluster(tmp_path / "node", 1, environment={"PYTHONPATH": str(tmp_path)})
+    nodes = Nodes(tmp_path / "node", 1, preset=presets.S3, environment={"PYTHONPATH": str(tmp_path)})
     with running(nodes):
         s3, sql = nodes.client(), "SELECT COUNT(*), MAX(s.square) FROM S3Object s WHERE s.number < 20000"
         s3.create_bucket(Bucket="tables")

@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 
 from integration.support.clients import (
-    KEY_ID,
     SIZES,
     Place,
     alter,
@@ -26,6 +25,7 @@ from integration.support.clients import (
     on_one_node,
     place,  # noqa: F401
     plant,
+    rclone_environment,
     run,
     size_bytes,
     spans,
@@ -33,7 +33,6 @@ from integration.support.clients import (
     tool,
     tree,
 )
-from integration.support.s3_cluster import KEYS
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.clients
@@ -41,24 +40,8 @@ pytestmark = pytest.mark.clients
 START_S = 60.0
 
 
-def environment(url: str) -> dict[str, str]:
-    """The settings of a remote `s3:` at that URL; rclone can read them all from the environment."""
-    return {
-        "RCLONE_CONFIG": "/dev/null",
-        "RCLONE_CONFIG_S3_TYPE": "s3",
-        "RCLONE_CONFIG_S3_PROVIDER": "Other",
-        "RCLONE_CONFIG_S3_ENDPOINT": url,
-        "RCLONE_CONFIG_S3_REGION": "us-east-1",
-        "RCLONE_CONFIG_S3_ACCESS_KEY_ID": KEY_ID,
-        "RCLONE_CONFIG_S3_SECRET_ACCESS_KEY": KEYS[KEY_ID],
-        "RCLONE_NO_UNICODE_NORMALIZATION": "true",  # else it treats two spellings of é as one name
-        "RCLONE_S3_UPLOAD_CUTOFF": "8M",
-        "RCLONE_S3_CHUNK_SIZE": "8M",
-    }
-
-
 def rclone(url: str, *words: str, cwd: Path) -> str:
-    return run(tool("rclone"), *words, env=environment(url), cwd=cwd)
+    return run(tool("rclone"), *words, env=rclone_environment(url), cwd=cwd)
 
 
 def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, tmp_path: Path) -> None:
@@ -169,7 +152,7 @@ def serving(url: str, bucket: str) -> Iterator[int]:
         "off",
         f"s3:{bucket}",
     )
-    process = subprocess.Popen(served, env={"PATH": os.environ["PATH"], **environment(url)})
+    process = subprocess.Popen(served, env={"PATH": os.environ["PATH"], **rclone_environment(url)})
     try:
         end_s = time.monotonic() + START_S
         while True:

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from impl.api.s3.operations import OPERATIONS
+from integration.support import presets
 from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, Property, node_with_targets
 from integration.support.clients import ROOT, keys_of, run, tool
-from integration.support.cluster import running
-from integration.support.s3_cluster import cluster
+from integration.support.cluster import Nodes, running
 
 pytestmark = pytest.mark.clients
 
@@ -149,7 +149,7 @@ def lock_and_delete(aws: S3Api) -> None:
 
 
 def test_the_examples_of_the_manual_work_as_they_are_written(tmp_path: Path) -> None:
-    nodes = cluster(tmp_path, 1, s3={"website_domains": ["web.example.org"]})
+    nodes = Nodes(tmp_path, 1, preset=presets.S3, s3={"website_domains": ["web.example.org"]})
     with running(nodes):
         (s3 := nodes.client()).create_bucket(Bucket="photos")
         path = f"{Path(tool('aws')).parent}:{os.environ['PATH']}"

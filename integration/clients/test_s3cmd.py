@@ -27,7 +27,7 @@ from integration.support.clients import (
     tool,
     tree,
 )
-from integration.support.s3_cluster import KEYS
+from integration.support.presets import KEYS
 
 pytestmark = pytest.mark.clients
 

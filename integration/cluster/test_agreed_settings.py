@@ -167,10 +167,11 @@ def test_new_values_count_only_while_peers_present_them_together(polls: str, agr
 
 
 @dataclass
-class Changing(Nodes):
+class Reconfigured(Nodes):
     """A node gets the `day_s` of the time at which it starts. Starting waits only for its port."""
 
     day_s: int = 1
+    waits_for_peers: bool = False
 
     def sections(self) -> dict[str, object]:
         return {"s3": {"rules": {"lifecycle_day_s": self.day_s}}}
@@ -187,14 +188,11 @@ class Changing(Nodes):
     def _answers(self, node: str) -> bool:
         return bool(self.health(node))
 
-    def _reaches_others(self, node: str) -> bool:
-        return True
-
 
 @pytest.mark.gate
 def test_a_node_that_differs_does_not_serve_until_all_have_changed(tmp_path: Path) -> None:
     """With one replica, a node needs no link to serve its own slots."""
-    with running(nodes := Changing(tmp_path, 2, replication={"factor": 1})):
+    with running(nodes := Reconfigured(tmp_path, 2, replication={"factor": 1})):
         nodes.await_serving()
         own = next(path for path in "abcdefgh" if nodes.replicas(path) == ["n1"])
         nodes.stop("n1")
@@ -212,7 +210,7 @@ def test_a_node_that_differs_does_not_serve_until_all_have_changed(tmp_path: Pat
 
 @pytest.mark.deep
 def test_a_node_that_starts_alone_with_other_values_serves_only_on_the_word_of_an_operator(tmp_path: Path) -> None:
-    with running(nodes := Changing(tmp_path, 2, replication={"factor": 1})):
+    with running(nodes := Reconfigured(tmp_path, 2, replication={"factor": 1})):
         nodes.await_serving()
         nodes.close()
         nodes.day_s = 2

@@ -4,7 +4,6 @@ The intervals are the defaults unless a test says otherwise, so it is a node's r
 """
 
 import os
-import re
 import shutil
 import signal
 from collections.abc import Iterator
@@ -17,8 +16,9 @@ from checker.resources import spec_file
 from checker.verify import Options, verify
 from impl import metrics
 from impl.tests.moved import assert_moved
-from integration.support.changing import Changing
-from integration.support.cluster import blob, read_files, running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, blob, read_files, running, wait_until
+from integration.support.presets import Preset
 from tracegen.systems.amberio import MANIFEST_NAME
 
 pytestmark = pytest.mark.gate
@@ -29,20 +29,11 @@ SOON = {"parts_every_s": 0.5, "parts_grace_s": 4.0, "scrub_bytes_per_s": 2**30}
 
 
 @dataclass
-class Coded(Changing):
-    def sections(self) -> dict[str, object]:
-        return super().sections() | dict(self.more)
+class Coded(Nodes):
+    preset: Preset = presets.ADMINISTERED
 
     def files(self, folder: str, node: str = "*") -> list[Path]:
         return sorted((self.root / "disks").glob(f"{node}/slots/*/{folder}/*[!p]"))  # not .tmp
-
-    def metrics(self, node: str) -> bytes:
-        return self.ask(node, "GET", "/_metrics").body
-
-    def total(self, series: str, *nodes: str) -> float:
-        """The sum of a series over these nodes, or all that run."""
-        pattern = rf"^amberio_{re.escape(series)} (\S+)".encode()
-        return sum(float(re.findall(pattern, self.metrics(node), re.M)[0]) for node in nodes or self._processes)
 
     def shards_of(self, path: str, at: str = "n1") -> tuple[int, int]:
         """The verified shards of an object's weakest stripe, and the nodes that it may lose."""
@@ -82,7 +73,7 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
     assert six.get(at, "one").body == body
     assert "rs 4+2: its weakest stripe has 4 of 6 shards, 0 spare" in six.amberio("durability", "one", at=at).out
     wait_until(lambda: six.total("stripes_damaged") == 2)
-    assert_moved(max(map(six.metrics, six._processes), key=lambda text: b"damaged 2" in text), metrics.STRIPES_DAMAGED)
+    assert_moved(max(map(six.scrape, six.processes), key=lambda text: b"damaged 2" in text), metrics.STRIPES_DAMAGED)
 
     assert six.put(at, "two", body[:MIB]).status == 201
     assert six.total('stripes_total{what="replicated"}', at) == 1, "four shards would have no spare one"
@@ -90,9 +81,9 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
     six.start(first, second)
     wait_until(lambda: [six.shards_of(path, at) for path in ("one", "two")] == [(6, 2), (6, 2)])
     assert (six.get(first, "one").body, six.get(first, "two").body) == (body, body[:MIB])
-    assert_moved(six.metrics(first), metrics.SHARDS, metrics.SHARDS_STORED_BYTES, metrics.STRIPES)
+    assert_moved(six.scrape(first), metrics.SHARDS, metrics.SHARDS_STORED_BYTES, metrics.STRIPES)
     repairer = max(six.names, key=lambda node: six.total("repair_read_bytes_total", node))
-    assert_moved(six.metrics(repairer), metrics.REPAIR_READ_BYTES, metrics.REPAIR_WRITTEN_BYTES)
+    assert_moved(six.scrape(repairer), metrics.REPAIR_READ_BYTES, metrics.REPAIR_WRITTEN_BYTES)
 
     six.close()
     (six.root / "run.json").write_text('{"traces_only": true}')
@@ -107,7 +98,7 @@ def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> Non
     wait_until(lambda: len(six.files("shards")) == 48)
     six.json("members", "replace", "n6", "n7", "--address", six.address("n7"))
     six.start("n7")
-    six.settle()
+    six.wait_until_moved()
     assert [len(six.files("shards", node)) for node in ("n6", "n7")] == [0, 8]
     assert six.total("repair_read_bytes_total") <= 2 * 8 * 25_000, "shards are copied, and the others stay"
     for node in ("n6", "n2", "n3"):
@@ -129,7 +120,7 @@ def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp
         seen: list[bytes] = []
 
         def is_noticed() -> bool:  # by the peers, which may be just after the node has started
-            seen.extend(text for text in map(nodes.metrics, nodes.names) if b"\namberio_stripes_unchecked 1" in text)
+            seen.extend(text for text in map(nodes.scrape, nodes.names) if b"\namberio_stripes_unchecked 1" in text)
             return bool(seen)
 
         wait_until(is_noticed)

@@ -14,8 +14,8 @@ from impl.cluster.tests.rig import KnownDouble, endpoint_of
 from impl.config.agreed import agreed_values
 from impl.config.file import load
 from impl.errors import PeerError
-from integration.storage.test_disk_lost import back
 from integration.support.cluster import SECRET, Nodes, running
+from integration.support.disks import wait_until_caught_up
 
 pytestmark = pytest.mark.gate
 
@@ -70,7 +70,7 @@ def test_an_excluded_node_is_taken_back_by_a_restart(nodes: Nodes) -> None:
         asyncio.run(exclude(nodes, "n3", cluster_id))
     nodes.stop("n3")
     nodes.start("n3")  # returns once it reaches the others
-    back(nodes, "n3")
+    wait_until_caught_up(nodes, "n3")
     assert nodes.ask("n3", "GET", HEALTH).status == 200
     nodes.stop("n1")  # so n3 must vote
     for path, body in bodies.items():

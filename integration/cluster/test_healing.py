@@ -5,14 +5,14 @@ import json
 import re
 import sqlite3
 import time
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from impl.model import slot_of
+from integration.support import presets
 from integration.support.cluster import Nodes, Reply, blob, running, wait_until
 
 pytestmark = pytest.mark.gate
@@ -21,28 +21,20 @@ LARGE = bytes(range(256)) * 400
 CONVERGED_S = 60.0
 
 
-@dataclass
-class HealingNodes(Nodes):
-    """A cluster with these settings for healing."""
-
-    healing: Mapping[str, object] | None = None
-
-    def sections(self) -> dict[str, object]:
-        return {"healing": dict(self.healing or {}), "s3": {"anonymous": True}}
-
-
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HealingNodes]:
-    with running(HealingNodes(tmp_path_factory.mktemp("heal"), 3, healing={"every_s": 0.2})) as started:
-        assert isinstance(started, HealingNodes)
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(
+        Nodes(tmp_path_factory.mktemp("heal"), 3, preset=presets.ANONYMOUS_S3, healing={"every_s": 0.2})
+    ) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HealingNodes]:
+def apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Nodes that heal only on request."""
-    with running(HealingNodes(tmp_path_factory.mktemp("apart"), 3, healing={"enabled": False})) as started:
-        assert isinstance(started, HealingNodes)
+    with running(
+        Nodes(tmp_path_factory.mktemp("apart"), 3, preset=presets.ANONYMOUS_S3, healing={"enabled": False})
+    ) as started:
         yield started
 
 
@@ -86,7 +78,7 @@ def change_without(nodes: Nodes, away: str, prefix: str, count: int) -> list[str
 
 
 @pytest.mark.deep
-def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_parts(nodes: HealingNodes) -> None:
+def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_parts(nodes: Nodes) -> None:
     for away in ("n3", "n1"):
         paths = change_without(nodes, away, f"without-{away}", 40)
         other = next(name for name in nodes.names if name != away)
@@ -103,12 +95,12 @@ def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_part
 
 def healed(nodes: Nodes, node: str) -> dict[str, float]:
     """A node's healing counters since it started: paths behind, healed, errors."""
-    text = nodes.ask(node, "GET", "/_metrics").body.decode()
+    text = nodes.scrape(node).decode()
     return {name: float(value) for name, value in re.findall(r"^amberio_healing_(\w+)_total (\S+)", text, re.MULTILINE)}
 
 
 @pytest.mark.deep
-def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(nodes: HealingNodes) -> None:
+def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(nodes: Nodes) -> None:
     """The bytes of an uploaded part are in the slot of the object, not in that of the part's register."""
     assert nodes.ask("n1", "PUT", "/uploads").status == 200
     nodes.kill("n3")
@@ -125,7 +117,7 @@ def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(node
         assert time.monotonic() < deadline_s and not found["errors"], found
 
 
-def test_repair_says_what_is_behind_and_then_mends_it(apart: HealingNodes) -> None:
+def test_repair_says_what_is_behind_and_then_mends_it(apart: Nodes) -> None:
     paths = change_without(apart, "n2", "apart", 10)
     apart.start("n2")
     behind = [path for number, path in enumerate(paths) if number % 5 != 4]
@@ -144,7 +136,7 @@ def test_repair_says_what_is_behind_and_then_mends_it(apart: HealingNodes) -> No
 
 
 @pytest.mark.deep
-def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: HealingNodes) -> None:
+def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: Nodes) -> None:
     (path, *_) = change_without(apart, "n3", "ahead", 1)
     apart.start("n3")
     before = apart.record("n1", path)
@@ -163,9 +155,7 @@ def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: He
         ({"source_node_id": "n2", "extra": 1}, "extra"),
     ],
 )
-def test_an_invalid_repair_is_refused_with_the_reason(
-    apart: HealingNodes, options: dict[str, Any], reason: str
-) -> None:
+def test_an_invalid_repair_is_refused_with_the_reason(apart: Nodes, options: dict[str, Any], reason: str) -> None:
     reply = repair(apart, "n1", 3, **options)
     assert (reply.status, reply.code) == (400, "InvalidArgument")
     assert reason in reply.json["error"]["message"]
@@ -175,11 +165,10 @@ def test_an_invalid_repair_is_refused_with_the_reason(
 
 
 @pytest.fixture(scope="module")
-def forgetting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HealingNodes]:
+def forgetting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Nodes that forget a deletion as soon as all of them have it."""
     healing = {"every_s": 0.2, "tombstone_grace_s": 0.1, "tombstones_every_s": 0.2}
-    with running(HealingNodes(tmp_path_factory.mktemp("forget"), 3, healing=healing)) as started:
-        assert isinstance(started, HealingNodes)
+    with running(Nodes(tmp_path_factory.mktemp("forget"), 3, preset=presets.ANONYMOUS_S3, healing=healing)) as started:
         yield started
 
 
@@ -194,7 +183,7 @@ def wait_until_forgotten(nodes: Nodes, paths: list[str]) -> None:
 
 
 @pytest.mark.deep
-def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgetting: HealingNodes) -> None:
+def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgetting: Nodes) -> None:
     paths = [f"gone/{number}" for number in range(8)]
     for path in paths:
         forgetting.put("n1", path, b"before")
@@ -208,13 +197,13 @@ def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgett
         # never a generation that a client has seen: conditions, versions and the archive rely on that
         assert (anew.status, anew.json["generation"]) == (201, 4)
         assert {forgetting.get(node, path).body for node in forgetting.names} == {b"anew"}
-    metrics = forgetting.ask("n1", "GET", "/_metrics").body.decode()
+    metrics = forgetting.scrape().decode()
     assert float(re.findall(r"^amberio_tombstones_collected_total (\S+)", metrics, re.MULTILINE)[0]) >= len(paths)
 
 
 @pytest.mark.deep
 def test_a_node_that_was_away_keeps_the_others_from_forgetting_and_brings_nothing_back(
-    forgetting: HealingNodes,
+    forgetting: Nodes,
 ) -> None:
     paths = [f"late/{number}" for number in range(4)]
     for path in paths:

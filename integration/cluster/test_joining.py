@@ -5,8 +5,8 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -27,11 +27,6 @@ class Joining(Nodes):
     """A cluster some of whose nodes `join`, each in its own directory and with nothing but the secret."""
 
     joiners: tuple[str, ...] = ()
-    registry: Mapping[str, object] = field(default_factory=dict)
-    extra: Mapping[str, object] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        return {"registry": dict(self.registry), **self.extra} if self.registry else dict(self.extra)
 
     def command(self, node: str) -> list[str]:
         server = [sys.executable, "-m", "impl.server"]
@@ -60,8 +55,7 @@ def _nodes(directory: Path, redis: RedisSettings) -> Joining:
         3,
         environment={"AMBERIO_SECRET": SECRET},
         joiners=("n3",),
-        registry=registry,
-        extra={"healing": {"every_s": 3.5}},
+        more={"registry": registry, "healing": {"every_s": 3.5}},
     )
 
 

@@ -9,9 +9,10 @@ import pytest
 
 from impl import metrics
 from impl.tests.moved import assert_moved
-from integration.storage.test_disk_lost import accepted
-from integration.support.changing import Changing, under_load
-from integration.support.cluster import running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.disks import accepted
+from integration.support.load import under_load
 
 pytestmark = pytest.mark.gate
 
@@ -20,19 +21,21 @@ BEFORE_MEMBERSHIP = "edebbee"
 BODIES = {f"kept/{number}": b"%d" % number * (70_000 if number < 3 else 10) for number in range(12)}
 
 
-def fill(nodes: Changing) -> None:
+def fill(nodes: Nodes) -> None:
     for path, body in BODIES.items():
         assert nodes.put("n1", path, body).status == 201
 
 
-def assert_all_there(nodes: Changing, at: str) -> None:
+def assert_all_there(nodes: Nodes, at: str) -> None:
     assert {path: nodes.get(at, path).body for path in BODIES} == BODIES
     wait_until(lambda: nodes.amberio("durability", at=at).code == 0)
 
 
 @pytest.mark.deep
 def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) -> None:
-    with running(Changing(tmp_path, 3, replication={"total_slots": 32}, limits={"request_s": 14})) as nodes:
+    with running(
+        Nodes(tmp_path, 3, preset=presets.ADMINISTERED, replication={"total_slots": 32}, limits={"request_s": 14})
+    ) as nodes:
         fill(nodes)
         nodes.request("PUT /photos")
         upload = re.findall("<UploadId>(.*?)<", nodes.request("POST /photos/cat?uploads").body.decode())[0]
@@ -49,14 +52,14 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
             assert nodes.json(*replace)["epoch"] == nodes.json(*replace, at="n2")["epoch"]
             nodes.start("n4")
             wait_until(lambda: nodes.ask("n1", "GET", "/_/api/v1/healthz").json.get("slots_moving") == 32)
-            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.MEMBERSHIP_EPOCH, metrics.SLOTS_MOVING)
+            assert_moved(nodes.scrape(), metrics.MEMBERSHIP_EPOCH, metrics.SLOTS_MOVING)
             nodes.json("members", "pause")
             nodes.kill("n4")
             nodes.start("n4")
             nodes.json("members", "limit", "64M")
             assert nodes.amberio("members", "status").code == 1
             nodes.json("members", "resume")
-            nodes.settle()
+            nodes.wait_until_moved()
         wait_until(lambda: b"not a member" in nodes.put("n3", "late", b"").body)
         assert "ask another node" in str(nodes.amberio("members", "wait", at="n3"))
         assert nodes.amberio("members", "status", at="n3").code == 1, "it cannot know of later epochs"
@@ -69,7 +72,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
             nodes.json("members", "replace", "n2", "n5", "--address", nodes.address("n5"), "--dead")
             nodes.json("members", "replace", "n1", "n6", "--address", nodes.address("n6"))
             nodes.start("n5", "n6")
-            nodes.settle("n4")
+            nodes.wait_until_moved("n4")
         nodes.kill("n1")
 
         assert_all_there(nodes, "n5")
@@ -81,7 +84,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         next(nodes.disk("n6").rglob(hashlib.sha256(BODIES["kept/1"]).hexdigest())).write_bytes(b"x" * 70_000)
         counted = nodes.amberio("durability", "--json", at="n5").json
         assert {each["path"]: each["missing"] for each in counted["examples"]}["kept/1"] == ["n6"]
-        assert_moved(nodes.ask("n4", "GET", "/_metrics").body, metrics.OBJECTS_SHORT)
+        assert_moved(nodes.scrape("n4"), metrics.OBJECTS_SHORT)
         next(nodes.disk("n5").rglob(hashlib.sha256(BODIES["kept/2"]).hexdigest())).unlink()
         assert nodes.amberio("cluster", "heal", "--no-verify", at="n5").code == 0, "the ballots agree"
         assert nodes.amberio("durability", "kept/2", at="n5").code == 1
@@ -96,13 +99,13 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
 
 
 def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_node(tmp_path: Path) -> None:
-    with running(Changing(tmp_path, 3, trace=True, replication={"total_slots": 8})) as nodes:
+    with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, trace=True, replication={"total_slots": 8})) as nodes:
         fill(nodes)
         nodes.json("members", "add", "never", "--address", "127.0.0.1:1")
         nodes.json("members", "dead", "never")
         nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         nodes.start("n4")
-        nodes.settle()
+        nodes.wait_until_moved()
         nodes.kill("n3")
         assert nodes.put("n4", "kept/0", b"again").status == 201
         without = nodes.amberio("verify")
@@ -127,7 +130,9 @@ def earlier_version(tmp_path: Path) -> dict[str, str]:
 
 @pytest.mark.deep
 def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: dict[str, str], tmp_path: Path) -> None:
-    with running(Changing(tmp_path, 3, environment=earlier_version, replication={"total_slots": 32})) as nodes:
+    with running(
+        Nodes(tmp_path, 3, preset=presets.ADMINISTERED, environment=earlier_version, replication={"total_slots": 32})
+    ) as nodes:
         fill(nodes)
         for node in nodes.names:
             nodes.stop(node)
@@ -135,7 +140,7 @@ def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: 
         nodes.start()
         nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         nodes.start("n4")
-        nodes.settle()
+        nodes.wait_until_moved()
         assert_all_there(nodes, "n2")
         nodes.kill("n1")
         assert {path: nodes.get("n4", path).body for path in BODIES} == BODIES
@@ -145,7 +150,7 @@ def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: 
 def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
     earlier_version: dict[str, str], tmp_path: Path
 ) -> None:
-    with running(Changing(tmp_path, 1, environment=earlier_version)) as nodes:
+    with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, environment=earlier_version)) as nodes:
         fill(nodes)
         assert nodes.request("GET /_admin/v1/membership").status != 200
         nodes.stop("n1")
@@ -158,7 +163,7 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
             nodes.json("members", "add", node, "--address", nodes.address(node))
         nodes.json("members", "factor", 3)
         nodes.start("n2", "n3")
-        nodes.settle()
+        nodes.wait_until_moved()
         assert_all_there(nodes, "n2")
         nodes.kill("n1")
         assert {path: nodes.get("n3", path).body for path in BODIES} == BODIES
@@ -167,7 +172,7 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
 
 @pytest.mark.deep
 def test_an_object_that_is_lost_stops_a_move_but_keeps_no_other_from_being_copied(tmp_path: Path) -> None:
-    with running(Changing(tmp_path, 3, replication={"total_slots": 4})) as nodes:
+    with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, replication={"total_slots": 4})) as nodes:
         assert nodes.put("n1", "a-lost", bytes(100_000)).status == 201
         assert {nodes.put("n1", f"kept/{number}", b"x").status for number in range(150)} == {201}
         wait_until(lambda: len(list(nodes.root.glob("disks/*/slots/*/parts/*[!p]"))) == 3)
@@ -178,4 +183,4 @@ def test_an_object_that_is_lost_stops_a_move_but_keeps_no_other_from_being_copie
         wait_until(lambda: "a-lost" in str(nodes.amberio("members", "status")))
         assert accepted(nodes, "n4") == 150
         assert nodes.delete("n1", "a-lost").status == 200
-        nodes.settle()
+        nodes.wait_until_moved()

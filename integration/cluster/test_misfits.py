@@ -3,8 +3,6 @@
 import json
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
 
@@ -15,31 +13,13 @@ pytestmark = pytest.mark.deep
 HEALTH = "/_/api/v1/healthz"
 
 
-@dataclass
-class Misfits(Nodes):
-    """A cluster in which some nodes have a different secret."""
-
-    secrets: dict[str, str] = field(default_factory=dict)
-
-    def config(self, node: str) -> Path:
-        file = super().config(node)
-        if node in self.secrets:
-            tree = json.loads(file.read_text())
-            tree["auth"]["cluster_secret"] = self.secrets[node]
-            file.write_text(json.dumps(tree))
-        return file
-
-    def _reaches_others(self, node: str) -> bool:
-        return node in self.secrets or super()._reaches_others(node)
-
-
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Misfits]:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Three nodes, of which n3 was restarted with a different secret."""
-    with running(Misfits(tmp_path_factory.mktemp("misfits"), 3)) as started:
-        assert isinstance(started, Misfits)
+    with running(Nodes(tmp_path_factory.mktemp("misfits"), 3)) as started:
         started.stop("n3")
-        started.secrets["n3"] = "another-secret"
+        started.per_node["n3"] = {"auth": {"cluster_secret": "another-secret"}}
+        started.waits_for_peers = False
         started.start("n3")
         yield started
 
@@ -51,7 +31,7 @@ def refusals(nodes: Nodes, node: str) -> list[dict[str, str]]:
     return [line for line in refused if line["reason"] != "silence"]
 
 
-def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Misfits) -> None:
+def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Nodes) -> None:
     end_s = time.monotonic() + 20
     while "cluster_secret" not in (health := nodes.ask("n3", "GET", HEALTH)).json["error"]["message"]:
         assert time.monotonic() < end_s, health
@@ -64,7 +44,7 @@ def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Misfits) 
     assert nodes.put("n1", "a", b"x").status in (200, 201)
 
 
-def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Misfits) -> None:
+def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Nodes) -> None:
     wait_until(lambda: all(refusals(nodes, node) for node in nodes.names))
     for node in nodes.names:
         logged = refusals(nodes, node)
@@ -72,9 +52,9 @@ def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Misfits) -> Non
         peers = [(line["event"], line["peer"]) for line in logged]
         # once while it asks about its disk and once while it serves, though nodes dial about once a second
         assert len(peers) <= 2 * len(set(peers)), logged
-        metrics = nodes.ask(node, "GET", "/_metrics").body.decode()
+        metrics = nodes.scrape(node).decode()
         counted = next(line for line in metrics.splitlines() if 'link_refusals_total{reason="secret"}' in line)
         assert float(counted.split()[-1]) >= len(logged)
     without = "amberio_slots_without_quorum 2048.0"
-    assert without in nodes.ask("n3", "GET", "/_metrics").body.decode()
-    assert without not in nodes.ask("n1", "GET", "/_metrics").body.decode()
+    assert without in nodes.scrape("n3").decode()
+    assert without not in nodes.scrape().decode()

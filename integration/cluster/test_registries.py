@@ -16,8 +16,8 @@ from impl.cluster.registry.file import NAME, DirectoryFile
 from impl.config.cluster import EtcdSettings, RedisSettings, RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 from impl.protocol.placement import Site
-from integration.s3.test_tls import certificate
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
+from integration.support.tls import certificate
 
 pytestmark = pytest.mark.gate
 

@@ -34,7 +34,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 def all_there_again(nodes: Nodes) -> Iterator[None]:
     """Restart whatever a test has killed, so that the next one finds three nodes."""
     yield
-    dead = [name for name in NAMES if name not in nodes._processes]
+    dead = [name for name in NAMES if name not in nodes.processes]
     if dead:
         nodes.start(*dead)
 
@@ -42,7 +42,7 @@ def all_there_again(nodes: Nodes) -> Iterator[None]:
 def write_some(nodes: Nodes, prefix: str, count: int) -> dict[str, bytes]:
     """Write small and large objects through all running nodes; return those that were acknowledged."""
     acknowledged = {}
-    for number, node in zip(range(count), itertools.cycle(sorted(nodes._processes)), strict=False):
+    for number, node in zip(range(count), itertools.cycle(sorted(nodes.processes)), strict=False):
         path, body = f"{prefix}/{number}", b"%d" % number if number % 5 else LARGE + b"%d" % number
         assert nodes.put(node, path, body).status == 201
         acknowledged[path] = body
@@ -244,8 +244,8 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
     uploading = threading.Thread(target=upload)
     uploading.start()
     upload_and_scrape = f"\n{metrics.HTTP_IN_FLIGHT.name} 2.0\n".encode()
-    wait_until(lambda: upload_and_scrape in nodes.ask("n1", "GET", "/_metrics").body)
-    process = nodes._processes["n1"]
+    wait_until(lambda: upload_and_scrape in nodes.scrape())
+    process = nodes.processes["n1"]
     process.send_signal(signal.SIGTERM)
     wait_until(lambda: not accepts(nodes, "n1"))
     assert process.poll() is None, "it waits for the upload"

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from integration.cluster.wiretap import Wiretap
+from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
-from integration.support.s3_cluster import S3Nodes
 
 pytestmark = pytest.mark.gate
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.gate
 class Tapped:
     """Three nodes, with a wiretap on each connection from n1 to the others."""
 
-    def __init__(self, nodes: S3Nodes, taps: dict[str, Wiretap]) -> None:
+    def __init__(self, nodes: Nodes, taps: dict[str, Wiretap]) -> None:
         self.nodes = nodes
         self._taps = taps
 
@@ -39,7 +39,7 @@ class Tapped:
 @pytest.fixture(scope="module")
 def tapped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tapped]:
     root: Path = tmp_path_factory.mktemp("tapped")
-    nodes = S3Nodes(root, 3, healing={"enabled": False})  # which would ask other nodes, too
+    nodes = Nodes(root, 3, preset=presets.S3, healing={"enabled": False})  # which would ask other nodes, too
     taps = {name: Wiretap(nodes.ports[name]) for name in ("n2", "n3")}
     nodes.routes = {"n1": {name: tap.address for name, tap in taps.items()}}
     with running(nodes):

@@ -8,9 +8,9 @@ import pytest
 
 from impl.model import RECENT_WRITES_MAX
 from impl.protocol.write_ids import FINGERPRINTS_MIN
-from integration.support.closed_nodes import token
 from integration.support.cluster import WAIT_S, blob, running
 from integration.support.logged import Logged
+from integration.support.presets import token
 
 pytestmark = pytest.mark.gate
 

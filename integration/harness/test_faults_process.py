@@ -87,7 +87,5 @@ def test_metrics_are_in_the_format_of_prometheus(nodes: Nodes) -> None:
     from prometheus_client.parser import text_string_to_metric_families
 
     nodes.put("n1", "metered", b"x")
-    families = {
-        family.name for family in text_string_to_metric_families(nodes.ask("n1", "GET", "/_metrics").body.decode())
-    }
+    families = {family.name for family in text_string_to_metric_families(nodes.scrape().decode())}
     assert {"amberio_http_request_seconds", "amberio_commit_seconds", "amberio_link_frames"} <= families

@@ -8,9 +8,10 @@ import tempfile
 from importlib.metadata import version
 from pathlib import Path
 
-from integration.support.closed_nodes import ClosedNodes, token
-from integration.support.cluster import running
+from integration.support import presets
+from integration.support.cluster import Nodes, running
 from integration.support.packages import ROOT
+from integration.support.presets import token
 
 HOME = ROOT / ".venv-clients"
 NEEDED = ("pytest-lazy-fixtures", "sqlalchemy", "thrift")
@@ -33,7 +34,7 @@ def fetched() -> Path:
 def main() -> int:
     """Returns pytest's exit code."""
     source = fetched()
-    with tempfile.TemporaryDirectory() as directory, running(nodes := ClosedNodes(Path(directory), 1)):
+    with tempfile.TemporaryDirectory() as directory, running(nodes := Nodes(Path(directory), 1, preset=presets.CLOSED)):
         nodes.ask_as("alice", "PUT", "/warehouse")
         environment = os.environ | {
             "PYTHONPATH": str(source / "needed"),

@@ -10,28 +10,23 @@ back.
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
 import hashlib
-import json
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from itertools import groupby
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from integration.support.clients import (
     MIB,
-    ROOT,
     SIZES,
     Place,
     assert_same,
     bucket,  # noqa: F401
-    installed,
+    engine,
     listed,
     on_one_node,
     on_three_nodes,
     place,  # noqa: F401
-    run,
     started,  # noqa: F401
 )
 
@@ -39,20 +34,6 @@ pytestmark = pytest.mark.clients
 
 WRITERS = 4
 EACH = 8
-
-
-def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
-    """Run a job of integration/clients/jobs, given as `<engine>.<function>`, in a process that has the engines.
-
-    Arguments and result are JSON. The process has its own empty working directory, so processes share data only through
-    the bucket.
-    """
-    name, function = job.split(".")
-    python = installed(environment) / environment / "bin/python"
-    script = ROOT / "integration/clients/jobs" / f"{name}_jobs.py"
-    with tempfile.TemporaryDirectory() as home:
-        output = run(python, script, function, json.dumps(arguments), env={"HOME": home}, cwd=Path(home))
-    return json.loads(output.splitlines()[-1])
 
 
 def nodes_agree(place: Place, bucket: str) -> set[str]:

@@ -6,24 +6,23 @@ from typing import Any
 
 import pytest
 
-from integration.support.closed_nodes import ClosedNodes
-from integration.support.cluster import Reply, running
+from integration.support import presets
+from integration.support.cluster import Nodes, Reply, running
 
 START = "/_/iceberg/v1"
 SCHEMA = {"type": "struct", "fields": [{"id": 1, "name": "n", "type": "long", "required": False}]}
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
-    with running(ClosedNodes(tmp_path_factory.mktemp("catalog"), 1)) as started:
-        assert isinstance(started, ClosedNodes)
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path_factory.mktemp("catalog"), 1, preset=presets.CLOSED)) as started:
         assert started.ask_as("alice", "PUT", "/lake").status == 200
         assert ask(started, "POST", "namespaces", {"namespace": ["db"]}).status == 200
         yield started
 
 
 def ask(
-    nodes: ClosedNodes,
+    nodes: Nodes,
     method: str,
     what: str,
     body: object = None,
@@ -34,7 +33,7 @@ def ask(
     return nodes.ask_as(who, method, f"{START}/lake/{what}", sent, headers)
 
 
-def create(nodes: ClosedNodes, name: str, **fields: object) -> Reply:
+def create(nodes: Nodes, name: str, **fields: object) -> Reply:
     return ask(nodes, "POST", "namespaces/db/tables", {"name": name, "schema": SCHEMA, **fields})
 
 
@@ -44,12 +43,12 @@ def setting(value: str, *requirements: dict[str, Any]) -> dict[str, Any]:
     return {"requirements": list(requirements), "updates": [update]}
 
 
-def value(nodes: ClosedNodes, table: str) -> str | None:
+def value(nodes: Nodes, table: str) -> str | None:
     found = ask(nodes, "GET", f"namespaces/db/tables/{table}").json
     return found["metadata"]["properties"].get("value")
 
 
-def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: ClosedNodes) -> None:
+def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: Nodes) -> None:
     assert create(nodes, "mine").status == 200
     mine = {"namespace": ["db"], "name": "mine"}
     requests = [
@@ -68,7 +67,7 @@ def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: Clos
     assert value(nodes, "mine") is None
 
 
-def test_bad_input_gets_the_error_of_the_specification(nodes: ClosedNodes) -> None:
+def test_bad_input_gets_the_error_of_the_specification(nodes: Nodes) -> None:
     too_many = [{"identifier": {"namespace": ["db"], "name": f"{number}"}} for number in range(1001)]
     wrong: list[tuple[str, object]] = [
         ("namespaces", {"namespace": "db"}),
@@ -95,7 +94,7 @@ def test_bad_input_gets_the_error_of_the_specification(nodes: ClosedNodes) -> No
     assert names.isdisjoint({"t", ""})
 
 
-def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: ClosedNodes) -> None:
+def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: Nodes) -> None:
     assert [create(nodes, name).status for name in ("one", "two")] == [200, 200]
 
     def transaction(text: str, *requirements: dict[str, Any]) -> Reply:
@@ -110,7 +109,7 @@ def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: ClosedNode
     assert [value(nodes, name) for name in ("one", "two")] == ["both", "both"]
 
 
-def test_a_commit_that_comes_again_is_done_once(nodes: ClosedNodes) -> None:
+def test_a_commit_that_comes_again_is_done_once(nodes: Nodes) -> None:
     assert create(nodes, "again").status == 200
     key = {"Idempotency-Key": "018f2c3a-0000-7000-8000-000000000001"}
     places = []
@@ -121,7 +120,7 @@ def test_a_commit_that_comes_again_is_done_once(nodes: ClosedNodes) -> None:
     assert places[0] == places[1] and value(nodes, "again") == "first"
 
 
-def test_only_the_owner_chooses_files_outside_a_tables_directory(nodes: ClosedNodes) -> None:
+def test_only_the_owner_chooses_files_outside_a_tables_directory(nodes: Nodes) -> None:
     statement = {
         "Effect": "Allow",
         "Principal": {"AWS": "bob"},
@@ -148,7 +147,7 @@ def test_only_the_owner_chooses_files_outside_a_tables_directory(nodes: ClosedNo
     assert ask(nodes, "POST", "namespaces/bobs/tables", anywhere, who="root", headers=expected).status == 200
 
 
-def test_rights_are_checked_for_tables_that_only_the_body_names(nodes: ClosedNodes) -> None:
+def test_rights_are_checked_for_tables_that_only_the_body_names(nodes: Nodes) -> None:
     statement = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:*"}
     statement["Resource"] = ["arn:aws:s3:::lake", "arn:aws:s3:::lake/bobs/*"]  # type: ignore[assignment]
     policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
@@ -164,7 +163,7 @@ def test_rights_are_checked_for_tables_that_only_the_body_names(nodes: ClosedNod
     assert value(nodes, "private") is None
 
 
-def test_a_purge_spares_the_files_of_other_tables(nodes: ClosedNodes) -> None:
+def test_a_purge_spares_the_files_of_other_tables(nodes: Nodes) -> None:
     assert create(nodes, "swapped").status == 200
     names = [{"namespace": ["db"], "name": name} for name in ("swapped", "old")]
     assert ask(nodes, "POST", "tables/rename", {"source": names[0], "destination": names[1]}).status == 204
@@ -183,14 +182,14 @@ def test_a_purge_spares_the_files_of_other_tables(nodes: ClosedNodes) -> None:
     assert ask(nodes, "DELETE", "namespaces/db/tables/outer").status == 204
 
 
-def test_only_metadata_is_registered(nodes: ClosedNodes) -> None:
+def test_only_metadata_is_registered(nodes: Nodes) -> None:
     assert nodes.ask_as("alice", "PUT", "/lake/db/notes.txt", b"no table").status == 200
     body = {"name": "notes", "metadata-location": "s3://lake/db/notes.txt"}
     refused = ask(nodes, "POST", "namespaces/db/register", body)
     assert refused.status == 400 and b"no table" not in refused.body
 
 
-def test_a_create_and_a_drop_that_come_again_have_the_first_answer(nodes: ClosedNodes) -> None:
+def test_a_create_and_a_drop_that_come_again_have_the_first_answer(nodes: Nodes) -> None:
     keys = [{"Idempotency-Key": f"018f2c3a-0000-7000-8000-00000000010{number}"} for number in range(2)]
     body = {"name": "twice", "schema": SCHEMA}
     made = [ask(nodes, "POST", "namespaces/db/tables", body, headers=keys[0]) for _ in range(2)]
@@ -199,7 +198,7 @@ def test_a_create_and_a_drop_that_come_again_have_the_first_answer(nodes: Closed
     assert [each.status for each in dropped] == [204, 204]
 
 
-def test_a_table_moves_to_another_namespace_and_names_may_have_spaces(nodes: ClosedNodes) -> None:
+def test_a_table_moves_to_another_namespace_and_names_may_have_spaces(nodes: Nodes) -> None:
     assert ask(nodes, "POST", "namespaces", {"namespace": ["my db"]}).status == 200
     assert create(nodes, "moving").status == 200
     source, there = {"namespace": ["db"], "name": "moving"}, {"namespace": ["my db"], "name": "a+b c"}
@@ -211,7 +210,7 @@ def test_a_table_moves_to_another_namespace_and_names_may_have_spaces(nodes: Clo
     assert ask(nodes, "POST", "namespaces/my+db/tables/a%2Bb+c", absent).status == 200
 
 
-def test_the_loser_of_two_commits_to_different_branches_may_try_again(nodes: ClosedNodes) -> None:
+def test_the_loser_of_two_commits_to_different_branches_may_try_again(nodes: Nodes) -> None:
     assert create(nodes, "branched").status == 200
 
     def append(number: int, branch: str, sequence: int, parent: int | None = None) -> Reply:

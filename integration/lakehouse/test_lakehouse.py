@@ -4,6 +4,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
@@ -12,9 +13,10 @@ import urllib3
 
 from impl import metrics
 from impl.tests.moved import assert_moved
-from integration.lakehouse.test_engines import engine
-from integration.support.administered import Administered
-from integration.support.cluster import running, wait_until
+from integration.support import presets
+from integration.support.clients import engine
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.presets import Preset
 from tracegen.systems.amberio.features.appends import REBASING, SCHEMA
 
 pytestmark = pytest.mark.clients
@@ -24,9 +26,9 @@ IDS = [2, 3, 4, 5, 6]
 ROWS = {"id": IDS, "region": ["U S", "EU", "U S", "EU", "U S"], "email": [f"{n}@secret" for n in IDS]}
 
 
-class Lake(Administered):
-    def url(self, node: str = "n1") -> str:
-        return f"http://127.0.0.1:{self.ports[node]}"
+@dataclass
+class Lake(Nodes):
+    preset: Preset = presets.CLOSED
 
     def job(self, function: str, **arguments: Any) -> Any:
         return engine(f"lakehouse.{function}", "lakehouse", url=self.url(), **arguments)
@@ -153,7 +155,7 @@ def test_the_official_client_reads_iceberg_and_delta_tables_alike(lake: Lake) ->
     assert seen.pop("tables") == ["delta", "orders"]
     wanted = {"rows": ROWS, "version": 4, "first": [1, 2], "by time": IDS, "limited": 2, "hinted": [5, 6]}
     assert list(seen.values()) == [wanted | {"changes": [[3, "insert", 5], [3, "insert", 6], [4, "delete", 1]]}] * 4
-    assert_moved(lake.request("GET /_metrics").body, metrics.SHARED_BYTES)
+    assert_moved(lake.scrape(), metrics.SHARED_BYTES)
     assert b"recipient/acme" in lake.request("GET /_admin/v1/audit").body
 
 

@@ -13,7 +13,7 @@ from impl.logtier.heads import ERA
 from impl.tests.moved import assert_moved
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged, contents, seq_of
-from integration.support.s3_cluster import refused
+from integration.support.s3_fixtures import refused
 
 pytestmark = pytest.mark.gate
 
@@ -119,7 +119,9 @@ def test_a_sequence_number_that_means_nothing_is_refused(node: Logged, bucket: s
 def test_a_transition_is_refused_as_it_could_never_be_made(tmp_path: Path) -> None:
     place = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}
     rule = {"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}
-    with running(node := Logged(tmp_path, 1, more={"archive": place | {"evict_above_bytes": 2**40}})):
+    with running(
+        node := Logged(tmp_path, 1, more={"archive": place | {"mode": "write_through", "evict_above_bytes": 2**40}})
+    ):
         s3 = node.client()
         s3.create_bucket(Bucket="plain")
         s3.put_bucket_lifecycle_configuration(Bucket="plain", LifecycleConfiguration={"Rules": [rule]})
@@ -143,9 +145,9 @@ def test_the_metrics_move(node: Logged) -> None:
         node.await_shipped()
     wait_until(lambda: node.status()["hot_bytes"] <= 100_000 and node.status()["runs"] < 6)
     assert node.json("log", "rehydrate", "logged", "--prefix", "metrics/")["size_bytes"] >= 200_000
-    wait_until(lambda: b"drill_passed_timestamp_seconds 0.0" not in node.request("GET /_metrics").body)
+    wait_until(lambda: b"drill_passed_timestamp_seconds 0.0" not in node.scrape())
     assert_moved(
-        node.request("GET /_metrics").body,
+        node.scrape(),
         metrics.LOG_LWM,
         metrics.LOG_HWM,
         metrics.LOG_CURRENT_SEQ,

@@ -17,7 +17,7 @@ from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged, contents, seq_of
 from integration.support.registries import redis_server
-from integration.support.s3_cluster import refused
+from integration.support.s3_fixtures import refused
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.deep
@@ -45,8 +45,8 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
                 written[f"k{number}"] = body
         assert 5 < len(written) <= 11
         assert s3.get_object(Bucket="logged", Key="k0")["Body"].read() == written["k0"]
-        wait_until(lambda: metrics.LOG_SHIPPING_ERRORS.name in moved(node.request("GET /_metrics").body))
-        lagging = node.request("GET /_metrics").body
+        wait_until(lambda: metrics.LOG_SHIPPING_ERRORS.name in moved(node.scrape()))
+        lagging = node.scrape()
         assert_moved(lagging, metrics.LOG_LAG_BYTES, metrics.LOG_LAG_SECONDS, metrics.LOG_SHIPPING_ERRORS)
         assert_moved(lagging, metrics.LOG_HOT_BYTES)
         (tmp_path / "archive").unlink()
@@ -74,7 +74,7 @@ def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_pa
         drilled = node.amberio("log", "drill")
         assert drilled.code == 1 and "wal/segment-" in drilled.out and "NOT RESTORABLE" in drilled.out
         assert b"the restore drill has failed" in node.request("GET /_health").body
-        assert_moved(node.request("GET /_metrics").body, metrics.LOG_REBUILDS, metrics.LOG_DRILL_PROBLEMS)
+        assert_moved(node.scrape(), metrics.LOG_REBUILDS, metrics.LOG_DRILL_PROBLEMS)
 
 
 @pytest.mark.parametrize("is_stale", [False, True], ids=["lost", "stale"])
@@ -188,7 +188,7 @@ def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path
     settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
     primary = Logged(tmp_path, 1, settings=settings)
     (tmp_path / "follower").mkdir()
-    same_archive = {"archive": primary.sections()["archive"]}
+    same_archive = {"archive": {"directory": {"path": primary.root / "archive"}}}
     follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
     with primary.log_server(), running(primary):
         s3 = primary.client()

@@ -6,17 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from integration.support.clone import DOCUMENTS
+from integration.support.packages import ROOT
 from tracegen.cli.ci_job import SUMMARY
 
-ROOT = Path(__file__).resolve().parents[2]
-OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
-DOCUMENTS = sorted(
-    file
-    for place in ROOT.iterdir()
-    if place.name not in OF_OTHERS
-    for file in (place.rglob("*.md") if place.is_dir() else (place,))
-    if file.suffix == ".md"
-)
 LINK = re.compile(r"\]\(([^)#\s]+)[^)]*\)")
 CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
 """The name of a document; a URL matches without one."""

@@ -7,8 +7,8 @@ from typing import Literal, NamedTuple
 
 import pytest
 
-from integration.project.test_documents import ROOT
 from integration.support.clone import Clone
+from integration.support.packages import ROOT
 
 pytestmark = pytest.mark.deep
 

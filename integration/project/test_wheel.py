@@ -18,7 +18,7 @@ import yaml
 
 from checker.report import JUNIT_FILE
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
-from integration.admin.test_quickstart import server
+from integration.support.cluster import server
 from integration.support.packages import ROOT, from_conda_forge
 from tracegen.backends.spawning import free_ports
 from tracegen.backends.tests.engine import need_engine

@@ -4,12 +4,11 @@
 
 from typing import Any
 
-from integration.support.s3_cluster import S3Nodes, refused
-from integration.support.s3_fixtures import bucket, everywhere, nodes, s3  # noqa: F401
-from integration.support.s3_identities import outcome, policy_of, who
+from integration.support.cluster import Nodes
+from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
 
 
-def test_a_bucket_is_its_makers_alone(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_bucket_is_its_makers_alone(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     for outsider in (who(nodes, "other"), who(nodes, "nobody")):
         for operation, arguments in (
@@ -36,7 +35,7 @@ def test_a_bucket_is_its_makers_alone(nodes: S3Nodes, s3: Any, bucket: str) -> N
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
-def test_everybody_sees_pages_of_their_own_buckets(nodes: S3Nodes, bucket: str) -> None:
+def test_everybody_sees_pages_of_their_own_buckets(nodes: Nodes, bucket: str) -> None:
     names = [f"{bucket}-{number}" for number in range(9)]
     owners = [("owner", "other", "other")[number % 3] for number in range(9)]
     for name, owner in zip(names, owners, strict=True):
@@ -49,7 +48,7 @@ def test_everybody_sees_pages_of_their_own_buckets(nodes: S3Nodes, bucket: str) 
         assert len(pages) == -(-len(own) // size)
 
 
-def test_what_is_public_can_be_read_by_everybody_and_no_more(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_what_is_public_can_be_read_by_everybody_and_no_more(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="public", Body=b"seen", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"x")
     upload = s3.create_multipart_upload(Bucket=bucket, Key="uploaded", ACL="public-read")["UploadId"]
@@ -96,7 +95,7 @@ def test_what_is_public_can_be_read_by_everybody_and_no_more(nodes: S3Nodes, s3:
     assert nodes.ask("n1", "GET", f"/{bucket}/public").status == 403
 
 
-def test_each_version_is_as_public_as_its_own_acl_says(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_each_version_is_as_public_as_its_own_acl_says(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     public, private, last = (
         s3.put_object(Bucket=bucket, Key="k", Body=acl.encode(), ACL=acl)["VersionId"]
@@ -114,7 +113,7 @@ def test_each_version_is_as_public_as_its_own_acl_says(nodes: S3Nodes, s3: Any, 
     assert nodes.ask("n1", "DELETE", f"/{bucket}/k?versionId={public}").status == 403
 
 
-def test_tags_are_for_whom_a_policy_lets_read_them(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_tags_are_for_whom_a_policy_lets_read_them(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", Tagging="a=b")
     s3.put_object(Bucket=bucket, Key="untagged", Body=b"x")
     allow = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:GetObject", "Resource": "/*"}
@@ -136,7 +135,7 @@ def test_tags_are_for_whom_a_policy_lets_read_them(nodes: S3Nodes, s3: Any, buck
     assert outcome(other.put_object_tagging, Bucket=bucket, Key="k", Tagging={"TagSet": []}) == "AccessDenied"
 
 
-def test_acls_say_what_is_so_and_refuse_what_cannot_be(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_acls_say_what_is_so_and_refuse_what_cannot_be(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="public", Body=b"", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"", ACL="bucket-owner-full-control")
     s3.copy_object(Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": "public"})

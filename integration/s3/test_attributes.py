@@ -8,8 +8,8 @@ import json
 import zlib
 from typing import Any
 
-from integration.support.s3_cluster import S3Nodes, refused
-from integration.support.s3_fixtures import bucket, nodes, s3  # noqa: F401
+from integration.support.cluster import Nodes
+from integration.support.s3_fixtures import bucket, nodes, refused, s3  # noqa: F401
 
 ALL = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"]
 PART = 5 * 1024 * 1024
@@ -61,7 +61,7 @@ def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
     assert not beyond["IsTruncated"] and "Parts" not in beyond
 
 
-def test_of_parts_that_do_not_make_the_checksum_only_their_number_is_returned(nodes: S3Nodes, bucket: str) -> None:
+def test_of_parts_that_do_not_make_the_checksum_only_their_number_is_returned(nodes: Nodes, bucket: str) -> None:
     s3 = nodes.client(request_checksum_calculation="when_required")
     named = {"Bucket": bucket, "Key": "k"}
     named["UploadId"] = s3.create_multipart_upload(**named)["UploadId"]
@@ -72,7 +72,7 @@ def test_of_parts_that_do_not_make_the_checksum_only_their_number_is_returned(no
     assert found["Checksum"]["ChecksumType"] == "FULL_OBJECT"
 
 
-def test_invalid_requests_are_refused(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_invalid_requests_are_refused(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"body")
     with refused("NoSuchKey", 404):
         s3.get_object_attributes(Bucket=bucket, Key="none", ObjectAttributes=ALL)
@@ -86,7 +86,7 @@ def test_invalid_requests_are_refused(nodes: S3Nodes, s3: Any, bucket: str) -> N
         s3.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=ALL, PartNumberMarker=-1)
 
 
-def test_who_may_not_read_an_object_does_not_get_its_attributes(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_who_may_not_read_an_object_does_not_get_its_attributes(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"body")
     bob = nodes.client(key="AKIABOB")
     for actions, is_allowed in (

@@ -15,8 +15,9 @@ import botocore.exceptions
 import pytest
 
 from impl.access.tests.auth_rig import presign
-from integration.support.s3_cluster import KEYS, S3Nodes, refused
-from integration.support.s3_fixtures import bucket, everywhere, nodes, s3  # noqa: F401
+from integration.support.cluster import Nodes
+from integration.support.presets import KEYS
+from integration.support.s3_fixtures import bucket, everywhere, nodes, refused, s3  # noqa: F401
 
 pytestmark = pytest.mark.deep
 
@@ -42,9 +43,7 @@ def at_once(*calls: Callable[[], object]) -> list[str]:
 
 
 @pytest.mark.parametrize("way", ["put", "copy", "complete"])
-def test_a_write_beside_delete_bucket_is_readable_or_was_refused(
-    nodes: S3Nodes, s3: Any, bucket: str, way: str
-) -> None:
+def test_a_write_beside_delete_bucket_is_readable_or_was_refused(nodes: Nodes, s3: Any, bucket: str, way: str) -> None:
     clients = everywhere(nodes)
     s3.put_object(Bucket=bucket, Key="source", Body=BODY)
     for round_number in range(ROUNDS):
@@ -88,7 +87,7 @@ def _write(way: str, client: Any, bucket: str, key: str, source: str) -> Callabl
 
 
 @pytest.mark.parametrize("way", ["version", "marker"])
-def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: S3Nodes, s3: Any, way: str) -> None:
+def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: Nodes, s3: Any, way: str) -> None:
     clients = everywhere(nodes)
     for round_number in range(ROUNDS):
         name = next(_names)
@@ -118,7 +117,7 @@ def _make_version(way: str, client: Any, bucket: str, responses: list[str]) -> N
         responses.append(client.delete_object(Bucket=bucket, Key="k")["VersionId"])
 
 
-def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: S3Nodes, s3: Any) -> None:
+def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: Nodes, s3: Any) -> None:
     clients = everywhere(nodes)
     for _ in range(10):
         name = next(_names)
@@ -151,7 +150,7 @@ SLOW = {
 
 
 @pytest.mark.parametrize("way", SLOW)
-def test_who_sends_slowly_changes_nothing_in_the_next_bucket_of_that_name(nodes: S3Nodes, s3: Any, way: str) -> None:
+def test_who_sends_slowly_changes_nothing_in_the_next_bucket_of_that_name(nodes: Nodes, s3: Any, way: str) -> None:
     method, key, sub_resource, body = SLOW[way]
     name = next(_names)
     s3.create_bucket(Bucket=name)

@@ -10,14 +10,14 @@ from botocore.auth import S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from integration.support.s3_cluster import KEYS, S3Nodes, refused
-from integration.support.s3_fixtures import bucket, everywhere, nodes, s3  # noqa: F401
-from integration.support.s3_identities import outcome, policy_of
+from integration.support.cluster import Nodes
+from integration.support.presets import KEYS
+from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3  # noqa: F401
 
 READ_FOR_ALL = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "/*"}
 
 
-def test_changes_of_one_bucket_at_once_never_undo_each_other(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_changes_of_one_bucket_at_once_never_undo_each_other(nodes: Nodes, s3: Any, bucket: str) -> None:
     document = policy_of(bucket, [READ_FOR_ALL])
     clients = [nodes.client(nodes.names[number % len(nodes.names)]) for number in range(4)]
     with ThreadPoolExecutor(4) as pool:
@@ -45,7 +45,7 @@ def test_changes_of_one_bucket_at_once_never_undo_each_other(nodes: S3Nodes, s3:
 # -- tags
 
 
-def test_a_buckets_tags_are_kept_and_deleted(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_buckets_tags_are_kept_and_deleted(nodes: Nodes, s3: Any, bucket: str) -> None:
     tags = [{"Key": "größe", "Value": "a b+c"}, {"Key": "x", "Value": ""}]
     for client in everywhere(nodes):
         client.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": tags})
@@ -76,7 +76,7 @@ RULES = [
 ]
 
 
-def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", ACL="public-read")
     ours, theirs = {"Origin": "https://a.example"}, {"Origin": "https://a.example.net"}
     preflight = {"Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "Content-Type, x-amz-date"}
@@ -119,7 +119,7 @@ def test_pages_of_other_origins_may_do_what_the_rules_allow(nodes: S3Nodes, s3: 
 # -- versioning
 
 
-def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: Nodes, s3: Any, bucket: str) -> None:
     for client in everywhere(nodes):
         assert "Status" not in client.get_bucket_versioning(Bucket=bucket)
     for writer, status in zip(everywhere(nodes) * 2, ("Enabled", "Suspended"), strict=False):
@@ -142,7 +142,7 @@ def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: S3Nodes, s
 # -- unsupported configurations
 
 
-def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: S3Nodes, bucket: str) -> None:
+def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: Nodes, bucket: str) -> None:
     def ask(method: str, name: str) -> tuple[int, str]:
         request = AWSRequest(method, f"http://127.0.0.1:{nodes.ports['n1']}/{bucket}?{name}")
         S3SigV4QueryAuth(Credentials("AKIAALICE", KEYS["AKIAALICE"]), "s3", "us-east-1").add_auth(request)

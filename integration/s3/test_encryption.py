@@ -10,17 +10,16 @@ from typing import Any
 import pytest
 import urllib3
 
-from integration.support.cluster import read_files, running
+from integration.support import presets
+from integration.support.cluster import Nodes, read_files, running
 from integration.support.encrypting import (
     COPYING,
     CUSTOMER,
     CUSTOMER_KEY,
     ENCRYPTED,
     KMS,
-    MASTER_SECRET,
     READING,
     WRITING,
-    EncryptingNodes,
     content,
     encrypt_by_default,
     mode_of,
@@ -28,8 +27,9 @@ from integration.support.encrypting import (
     selected,
     upload,
 )
-from integration.support.s3_cluster import refused
+from integration.support.presets import MASTER_SECRET
 from integration.support.s3_fixtures import bucket as bucket
+from integration.support.s3_fixtures import refused
 from integration.support.s3_fixtures import s3 as s3
 
 FRAME = 64 * 1024
@@ -38,14 +38,14 @@ At = dict[str, str]
 
 
 @pytest.fixture(scope="module", params=[1, pytest.param(3, marks=pytest.mark.deep)])
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EncryptingNodes]:
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     root = tmp_path_factory.mktemp("encrypting")
     (root / "archive").mkdir()
     more = {
         "archive": {"archive_type": "directory", "directory": {"path": str(root / "archive")}},
         "logging": {"format": "json", "level": "debug", "access_every": 1},
     }
-    cluster = EncryptingNodes(root, request.param, trace=True, more=more)
+    cluster = Nodes(root, request.param, preset=presets.ENCRYPTING, trace=True, more=more)
     with running(cluster):
         yield cluster
 
@@ -57,7 +57,7 @@ def at(bucket: str) -> At:
 
 @pytest.mark.parametrize("mode", ENCRYPTED)
 def test_clients_see_the_size_etag_checksum_and_bytes_of_the_plaintext(
-    nodes: EncryptingNodes, s3: Any, at: At, mode: str, is_small: bool
+    nodes: Nodes, s3: Any, at: At, mode: str, is_small: bool
 ) -> None:
     other = nodes.client(nodes.names[-1])
     for size in (0, 1, FRAME - 28, FRAME, 3 * FRAME + 1, *(() if is_small else (129 * FRAME,))):
@@ -112,7 +112,7 @@ def test_each_version_keeps_its_own_key(s3: Any, at: At) -> None:
     assert read(s3, at, "sse-kms") == read(s3, at, "sse-c", VersionId="null") == body
 
 
-def test_a_buckets_default_holds_for_every_way_to_write(nodes: EncryptingNodes, s3: Any, bucket: str, at: At) -> None:
+def test_a_buckets_default_holds_for_every_way_to_write(nodes: Nodes, s3: Any, bucket: str, at: At) -> None:
     source, body = at | {"Key": "from before"}, content(FRAME + 1)
     s3.put_object(**source, Body=body)
     encrypt_by_default(s3, bucket, "alias/payroll", BlockedEncryptionTypes={"EncryptionType": ["SSE-C"]})
@@ -137,7 +137,7 @@ def test_a_buckets_default_holds_for_every_way_to_write(nodes: EncryptingNodes, 
 
 
 @pytest.mark.deep
-def test_iceberg_metadata_follows_the_buckets_default(nodes: EncryptingNodes, s3: Any, bucket: str) -> None:
+def test_iceberg_metadata_follows_the_buckets_default(nodes: Nodes, s3: Any, bucket: str) -> None:
     encrypt_by_default(s3, bucket)
     namespaces = f"/_/iceberg/v1/{bucket}/namespaces"
     table = {"name": "t", "schema": {"type": "struct", "fields": []}}
@@ -174,7 +174,7 @@ def test_a_query_reads_the_plaintext_and_no_more_than_it_needs(s3: Any, at: At) 
             selected(s3, "DROP TABLE S3Object", {"CSV": {}}, **at, **CUSTOMER)
 
 
-def test_without_the_customers_key_nothing_is_read_or_added(nodes: EncryptingNodes, s3: Any, at: At) -> None:
+def test_without_the_customers_key_nothing_is_read_or_added(nodes: Nodes, s3: Any, at: At) -> None:
     s3.put_object(**at, Body=b"x", **CUSTOMER)
     begun = at | {"UploadId": s3.create_multipart_upload(**at, **CUSTOMER)["UploadId"]}
     for key, code, status in (({}, "InvalidRequest", 400), (WRONG, "AccessDenied", 403)):
@@ -219,7 +219,7 @@ def test_a_retry_gets_the_first_outcome_unless_it_asks_for_another_key(s3: Any, 
         s3.put_object(**at, Body=b"x", IfNoneMatch="*", **WRONG)
 
 
-def test_no_disk_archive_log_or_trace_has_plaintext_or_a_key(nodes: EncryptingNodes, s3: Any, at: At) -> None:
+def test_no_disk_archive_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: Any, at: At) -> None:
     secret, public, pin = os.urandom(12).hex().encode(), os.urandom(12).hex().encode(), b"4711"
     for mode in WRITING:
         body = public if mode == "plain" else secret

@@ -13,20 +13,19 @@ from xml.etree import ElementTree as ET
 import pytest
 from urllib3.filepost import encode_multipart_formdata
 
-from integration.apis.test_memory import PEAK_MIB, peak_mib
-from integration.support.cluster import Reply, running
-from integration.support.s3_cluster import S3Nodes, cluster
+from integration.support import presets
+from integration.support.cluster import PEAK_MIB, Nodes, Reply, peak_mib, running
 from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, s3  # noqa: F401
 
 
-def post(nodes: S3Nodes, bucket: str, fields: Mapping[str, str], file: bytes, name: str = "a file.txt") -> Reply:
+def post(nodes: Nodes, bucket: str, fields: Mapping[str, str], file: bytes, name: str = "a file.txt") -> Reply:
     """Submit a form as a browser does."""
     body, content_type = encode_multipart_formdata([*fields.items(), ("file", (name, file, "text/x-any"))])
     return nodes.ask(nodes.names[-1], "POST", f"/{bucket}", body, {"Content-Type": content_type})
 
 
 def signed(
-    nodes: S3Nodes,
+    nodes: Nodes,
     bucket: str,
     key: str = "k",
     fields: Mapping[str, str] | None = None,
@@ -47,7 +46,7 @@ def code(reply: Reply) -> str:
 
 
 @pytest.mark.parametrize("size", [0, 5, 64 * 1024 + 1, len(LARGE)])
-def test_a_signed_form_uploads_its_file(nodes: S3Nodes, s3: Any, bucket: str, size: int) -> None:
+def test_a_signed_form_uploads_its_file(nodes: Nodes, s3: Any, bucket: str, size: int) -> None:
     fields = {
         "Content-Type": "text/x-test",
         "Cache-Control": "no-cache",
@@ -72,7 +71,7 @@ def test_a_signed_form_uploads_its_file(nodes: S3Nodes, s3: Any, bucket: str, si
     assert reply.headers["location"].endswith(f"/{bucket}/dir/a%2Bb.txt")
 
 
-def test_a_form_uploads_its_file_however_boto3_is_configured(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_uploads_its_file_however_boto3_is_configured(nodes: Nodes, s3: Any, bucket: str) -> None:
     """By default, it signs forms with version 2, because this is not an AWS endpoint."""
     form = nodes.client().generate_presigned_post(bucket, "dir/${filename}")
     assert "signature" in form["fields"]
@@ -80,7 +79,7 @@ def test_a_form_uploads_its_file_however_boto3_is_configured(nodes: S3Nodes, s3:
     assert s3.get_object(Bucket=bucket, Key="dir/a.txt")["Body"].read() == b"file"
 
 
-def test_a_form_is_answered_as_it_asks(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_is_answered_as_it_asks(nodes: Nodes, s3: Any, bucket: str) -> None:
     for requested, status in (("200", 200), ("201", 201), ("204", 204), ("500", 204), ("", 204)):
         reply = post(nodes, bucket, signed(nodes, bucket, "k", {"success_action_status": requested}), b"x")
         assert reply.status == status
@@ -97,7 +96,7 @@ def test_a_form_is_answered_as_it_asks(nodes: S3Nodes, s3: Any, bucket: str) -> 
         assert post(nodes, bucket, signed(nodes, bucket, "k", {"success_action_redirect": url}), b"x").status == 204
 
 
-def test_a_form_may_do_only_what_its_policy_says(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_may_do_only_what_its_policy_says(nodes: Nodes, s3: Any, bucket: str) -> None:
     form = signed(nodes, bucket, "k", None, ["content-length-range", 3, 100_000])
     for size, expected in ((2, "EntityTooSmall"), (100_001, "EntityTooLarge"), (len(LARGE), "EntityTooLarge")):
         reply = post(nodes, bucket, form, LARGE[:size])
@@ -119,18 +118,18 @@ def test_a_form_may_do_only_what_its_policy_says(nodes: S3Nodes, s3: Any, bucket
     assert post(nodes, bucket, form, b"xxx").status == 204
 
 
-def plain(nodes: S3Nodes, bucket: str) -> Reply:
+def plain(nodes: Nodes, bucket: str) -> Reply:
     return nodes.ask("n1", "POST", f"/{bucket}", b"x", {"Content-Type": "text/plain"})
 
 
-def test_a_form_cannot_smuggle_headers(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_cannot_smuggle_headers(nodes: Nodes, s3: Any, bucket: str) -> None:
     for name, value in (("x-amz-meta-a", "1\r\nX-Evil: 1"), ("x-amz-meta-a b: c", "1"), ("expires", "\x00")):
         reply = post(nodes, bucket, signed(nodes, bucket, "k", {name: value}), b"x")
         assert (reply.status, code(reply)) == (400, "InvalidArgument")
     assert "Contents" not in s3.list_objects_v2(Bucket=bucket)
 
 
-def test_a_form_does_not_pass_for_a_copy(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_does_not_pass_for_a_copy(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="secret", Body=b"secret")
     copying = {"x-amz-copy-source": f"{bucket}/secret"}
     assert post(nodes, bucket, signed(nodes, bucket, "k", copying), b"x").status == 204
@@ -150,7 +149,7 @@ def allow_copies(s3: Any, bucket: str) -> None:
     s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [statement]}))
 
 
-def test_a_file_that_is_too_large_is_refused_before_it_is_all_there(nodes: S3Nodes, bucket: str) -> None:
+def test_a_file_that_is_too_large_is_refused_before_it_is_all_there(nodes: Nodes, bucket: str) -> None:
     form = signed(nodes, bucket, "k", None, ["content-length-range", 0, 100_000])
     body, content_type = encode_multipart_formdata([*form.items(), ("file", ("f", bytes(300_000), "text/x"))])
     connection = http.client.HTTPConnection("127.0.0.1", nodes.ports["n1"], timeout=15)
@@ -162,7 +161,7 @@ def test_a_file_that_is_too_large_is_refused_before_it_is_all_there(nodes: S3Nod
     connection.close()
 
 
-def test_a_form_without_signature_may_do_what_anybody_may(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_without_signature_may_do_what_anybody_may(nodes: Nodes, s3: Any, bucket: str) -> None:
     assert code(post(nodes, bucket, {"key": "in/k"}, b"x")) == "AccessDenied"
     statement = {
         "Effect": "Allow",
@@ -183,8 +182,7 @@ def test_a_form_without_signature_may_do_what_anybody_may(nodes: S3Nodes, s3: An
 @pytest.mark.deep
 def test_a_large_form_goes_through_a_node_of_little_memory(tmp_path: Path) -> None:
     piece, count = bytes(range(256)) * 4096, 256
-    with running(cluster(tmp_path, 1)) as node:
-        assert isinstance(node, S3Nodes)
+    with running(Nodes(tmp_path, 1, preset=presets.S3)) as node:
         node.client().create_bucket(Bucket="large")
         body, content_type = encode_multipart_formdata([*signed(node, "large").items(), ("file", ("f", b"", "text/x"))])
         ahead, end = split(body)

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import S3Nodes, cluster
+from integration.support import presets
+from integration.support.cluster import Nodes, running
 
 DOMAIN = "s3.example.org"
 OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
@@ -13,17 +13,16 @@ KEYS = ["_/api/v1/healthz", "_metrics", "internal/v1/rpc", "_", "internal/", "pl
 
 
 @pytest.fixture(scope="module", params=OPTIONS)
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     settings = {"domains": [DOMAIN], "anonymous": True}
     directory = tmp_path_factory.mktemp(request.param)
-    with running(cluster(directory, 1, *OPTIONS[request.param], s3=settings)) as started:
-        assert isinstance(started, S3Nodes)
+    with running(Nodes(directory, 1, preset=presets.S3, options=OPTIONS[request.param], s3=settings)) as started:
         assert started.ask("n1", "PUT", "/the-bucket").status == 200
         yield started
 
 
 @pytest.mark.parametrize("key", KEYS)
-def test_a_key_may_begin_as_the_other_apis_do_where_the_host_is_the_bucket(nodes: S3Nodes, key: str) -> None:
+def test_a_key_may_begin_as_the_other_apis_do_where_the_host_is_the_bucket(nodes: Nodes, key: str) -> None:
     to_bucket = {"Host": f"the-bucket.{DOMAIN}:8080"}
     assert nodes.ask("n1", "PUT", f"/{key}", key.encode(), to_bucket).status == 200
     assert nodes.ask("n1", "GET", f"/{key}", headers=to_bucket).body == key.encode()
@@ -31,11 +30,11 @@ def test_a_key_may_begin_as_the_other_apis_do_where_the_host_is_the_bucket(nodes
 
 
 @pytest.mark.parametrize("host", [DOMAIN, "127.0.0.1", f"x{DOMAIN}"])
-def test_at_other_hosts_the_other_apis_are_where_they_were(nodes: S3Nodes, host: str) -> None:
+def test_at_other_hosts_the_other_apis_are_where_they_were(nodes: Nodes, host: str) -> None:
     assert nodes.ask("n1", "GET", "/_/api/v1/healthz", headers={"Host": host}).json["status"] == "ok"
     assert b"# HELP amberio_" in nodes.ask("n1", "GET", "/_metrics", headers={"Host": host}).body
 
 
-def test_refusals_by_the_connection_layer_have_the_form_of_s3_for_a_bucket(nodes: S3Nodes) -> None:
+def test_refusals_by_the_connection_layer_have_the_form_of_s3_for_a_bucket(nodes: Nodes) -> None:
     coded = {"Host": f"the-bucket.{DOMAIN}", "Transfer-Encoding": "gzip"}
     assert b"<Error><Code>" in nodes.ask("n1", "PUT", "/_/k", headers=coded).body

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import S3Nodes, cluster, refused
+from integration.support import presets
+from integration.support.cluster import Nodes, running
+from integration.support.s3_fixtures import refused
 
 pytestmark = pytest.mark.gate
 
@@ -16,18 +17,17 @@ OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 
 
 @pytest.fixture(params=OPTIONS)
-def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[S3Nodes]:
-    with running(cluster(tmp_path, 1, *OPTIONS[request.param])) as started:
-        assert isinstance(started, S3Nodes)
+def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path, 1, preset=presets.S3, options=OPTIONS[request.param])) as started:
         yield started
 
 
-def counted(nodes: S3Nodes) -> dict[str, float]:
-    text = nodes.ask("n1", "GET", "/_metrics").body.decode()
+def counted(nodes: Nodes) -> dict[str, float]:
+    text = nodes.scrape().decode()
     return {name: float(value) for name, value in re.findall(r"^(amberio_(?:http|s3)_\S+) (\S+)$", text, re.M)}
 
 
-def test_requests_are_counted_by_what_s3_calls_them(nodes: S3Nodes) -> None:
+def test_requests_are_counted_by_what_s3_calls_them(nodes: Nodes) -> None:
     s3: Any = nodes.client()
     s3.create_bucket(Bucket="bucket")
     s3.put_object(Bucket="bucket", Key="k", Body=bytes(100_000))
@@ -52,7 +52,7 @@ def test_requests_are_counted_by_what_s3_calls_them(nodes: S3Nodes) -> None:
     assert 200_000 <= found['amberio_http_sent_bytes_total{operation="s3_get_object"}'] < 210_000
 
 
-def test_outsiders_cannot_make_new_series(nodes: S3Nodes) -> None:
+def test_outsiders_cannot_make_new_series(nodes: Nodes) -> None:
     for name in ("first", "second", "third"):
         nodes.ask("n1", "GET", f"/{name}-bucket/k?{name}")
         nodes.ask("n1", "GET", "/bucket", headers={"x-amz-content-sha256": name, "Authorization": name})

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from integration.support.s3_cluster import S3Nodes, refused
-from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, s3  # noqa: F401
+from integration.support.cluster import Nodes
+from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, refused, s3  # noqa: F401
 
 PART = 5 * 1024 * 1024
 
 
-def test_an_upload_in_parts_is_one_object_once_it_is_completed(nodes: S3Nodes, bucket: str) -> None:
+def test_an_upload_in_parts_is_one_object_once_it_is_completed(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
     key, bodies = "größe//in parts", [LARGE[:PART], LARGE[1 : PART + 2], b"end"]
     began = clients[0].create_multipart_upload(Bucket=bucket, Key=key, Metadata={"m": "1"}, ContentType="text/a")

@@ -6,22 +6,21 @@ from typing import Any
 
 import pytest
 
-from integration.support.cluster import blob, running, wait_until
-from integration.support.s3_cluster import S3Nodes, cluster, refused
-from integration.support.s3_fixtures import unique
-from integration.support.s3_identities import outcome, policy_of, who
+from integration.support import presets
+from integration.support.cluster import Nodes, blob, running, wait_until
+from integration.support.s3_fixtures import outcome, policy_of, refused, unique, who
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
-    with running(made := cluster(tmp_path_factory.mktemp("lock"), 1)):
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(made := Nodes(tmp_path_factory.mktemp("lock"), 1, preset=presets.S3)):
         yield made
 
 
 @pytest.fixture(scope="module")
-def s3(nodes: S3Nodes) -> Any:
+def s3(nodes: Nodes) -> Any:
     return nodes.client()
 
 
@@ -49,7 +48,7 @@ def put(s3: Any, bucket: str, **lock: object) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("lock", [locked("COMPLIANCE"), {"ObjectLockLegalHoldStatus": "ON"}], ids=["date", "hold"])
-def test_no_request_removes_a_locked_version(nodes: S3Nodes, s3: Any, bucket: str, lock: dict[str, Any]) -> None:
+def test_no_request_removes_a_locked_version(nodes: Nodes, s3: Any, bucket: str, lock: dict[str, Any]) -> None:
     version = put(s3, bucket, **lock)
     s3.put_object_tagging(**version, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     s3.put_object_acl(**version, ACL="private")
@@ -97,7 +96,7 @@ def test_a_version_can_be_deleted_once_its_hold_is_lifted_and_its_date_has_passe
 
 
 @pytest.mark.parametrize("asked", [{}, locked("COMPLIANCE", 5)], ids=["default", "asked"])
-def test_every_way_to_write_locks_the_version(nodes: S3Nodes, s3: Any, bucket: str, asked: dict[str, Any]) -> None:
+def test_every_way_to_write_locks_the_version(nodes: Nodes, s3: Any, bucket: str, asked: dict[str, Any]) -> None:
     s3.put_object_lock_configuration(Bucket=bucket, **by_default(Mode="GOVERNANCE", Days=9))
     s3.copy_object(Bucket=bucket, Key="copy", CopySource=put(s3, bucket, **asked), **asked)
     upload = {"Bucket": bucket, "Key": "parts"}
@@ -111,7 +110,7 @@ def test_every_way_to_write_locks_the_version(nodes: S3Nodes, s3: Any, bucket: s
         assert (found["Mode"], (found["RetainUntilDate"] - NOW).days) == expected, key
 
 
-def test_locking_reading_a_lock_and_bypassing_it_each_need_their_right(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_locking_reading_a_lock_and_bypassing_it_each_need_their_right(nodes: Nodes, s3: Any, bucket: str) -> None:
     version, other = put(s3, bucket, **locked("GOVERNANCE")), who(nodes, "other")
     usual = ["s3:PutObject", "s3:GetObjectVersion", "s3:DeleteObjectVersion"]
     for actions, expected in ((usual, "AccessDenied"), ([*usual, "s3:*Retention", "s3:*LegalHold"], "ok")):

@@ -7,10 +7,9 @@ from typing import Any
 
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import S3Nodes, cluster, refused
-from integration.support.s3_fixtures import bucket, everywhere, nodes, s3  # noqa: F401
-from integration.support.s3_identities import outcome, policy_of, who
+from integration.support import presets
+from integration.support.cluster import Nodes, running
+from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
 
 POLICIES: dict[str, list[dict[str, Any]]] = {
     "none": [],
@@ -70,7 +69,7 @@ MAY = """
 
 
 @pytest.mark.parametrize("name", POLICIES)
-def test_a_policy_says_who_may_do_what(nodes: S3Nodes, s3: Any, bucket: str, name: str) -> None:
+def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name: str) -> None:
     for key in ("there", "there-too"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x")
     document = policy_of(bucket, POLICIES[name]) if POLICIES[name] else ""
@@ -88,7 +87,7 @@ def test_a_policy_says_who_may_do_what(nodes: S3Nodes, s3: Any, bucket: str, nam
             assert outcome(getattr(client, method), Bucket=bucket, **arguments) == expected, (row, operation)
 
 
-def test_a_policy_is_in_force_everywhere_at_once_and_so_is_its_end(nodes: S3Nodes, bucket: str) -> None:
+def test_a_policy_is_in_force_everywhere_at_once_and_so_is_its_end(nodes: Nodes, bucket: str) -> None:
     writers = everywhere(nodes)
     writers[0].put_object(Bucket=bucket, Key="k", Body=b"x")
     document = policy_of(bucket, POLICIES["read for all"])
@@ -104,7 +103,7 @@ def test_a_policy_is_in_force_everywhere_at_once_and_so_is_its_end(nodes: S3Node
             writers[0].get_bucket_policy_status(Bucket=bucket)
 
 
-def test_each_of_many_keys_needs_permission(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_each_of_many_keys_needs_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
     for key in ("there", "there-too", "other"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x")
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, POLICIES["from here in the clear"]))
@@ -136,7 +135,7 @@ CONDITIONS: tuple[tuple[dict[str, Any], str, dict[str, Any], dict[str, Any]], ..
 
 @pytest.mark.parametrize(("condition", "operation", "met", "unmet"), CONDITIONS)
 def test_conditions_see_what_a_request_asks(
-    nodes: S3Nodes, s3: Any, bucket: str, condition: Any, operation: str, met: Any, unmet: Any
+    nodes: Nodes, s3: Any, bucket: str, condition: Any, operation: str, met: Any, unmet: Any
 ) -> None:
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["", "/*"], "Condition": condition}
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [allow]))
@@ -145,7 +144,7 @@ def test_conditions_see_what_a_request_asks(
     assert outcome(act, Bucket=bucket, **unmet) == "AccessDenied"
 
 
-def test_conditions_see_who_sends_a_request_and_how(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     other = nodes.client(key="AKIABOB", signature_version="s3v4")
     url = other.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}).split("/", 3)[3]
@@ -176,7 +175,7 @@ def test_conditions_see_who_sends_a_request_and_how(nodes: S3Nodes, s3: Any, buc
         assert ways() == allowed, condition
 
 
-def test_versions_have_permissions_of_their_own(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_versions_have_permissions_of_their_own(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     version = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["VersionId"]
     other = who(nodes, "other")
@@ -204,7 +203,7 @@ def test_versions_have_permissions_of_their_own(nodes: S3Nodes, s3: Any, bucket:
     assert outcome(other.get_object_attributes, Bucket=bucket, Key="k", **attributes) == "AccessDenied"
 
 
-def test_who_may_only_write_learns_nothing_of_what_is_there(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_who_may_only_write_learns_nothing_of_what_is_there(nodes: Nodes, s3: Any, bucket: str) -> None:
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
     drop = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:PutObject", "Resource": "/*"}
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [drop]))
@@ -231,8 +230,7 @@ def test_a_policy_that_is_none_is_refused(s3: Any, bucket: str) -> None:
 
 @pytest.mark.deep
 def test_a_node_that_was_away_when_a_policy_changed_obeys_it_when_it_is_back(tmp_path: Path) -> None:
-    with running(cluster(tmp_path, 3)) as nodes:
-        assert isinstance(nodes, S3Nodes)
+    with running(Nodes(tmp_path, 3, preset=presets.S3)) as nodes:
         owner = nodes.client("n1")
         owner.create_bucket(Bucket="kept")
         owner.put_object(Bucket="kept", Key="k", Body=b"x")

@@ -8,11 +8,11 @@ import pytest
 
 from impl import metrics
 from impl.tests.moved import assert_moved
-from integration.support.cluster import running, wait_until
+from integration.support import presets
+from integration.support.cluster import Nodes, running, wait_until
 from integration.support.iam_cluster import Caller
-from integration.support.s3_cluster import KEYS, S3Nodes, cluster, refused
-from integration.support.s3_fixtures import LARGE, unique
-from integration.support.s3_identities import outcome, policy_of
+from integration.support.presets import KEYS
+from integration.support.s3_fixtures import LARGE, outcome, policy_of, refused, unique
 
 pytestmark = pytest.mark.gate
 
@@ -21,15 +21,18 @@ TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(1)
 
 
 class Sites(NamedTuple):
-    near: S3Nodes
-    far: S3Nodes
+    near: Nodes
+    far: Nodes
     here: Any
     there: Any
 
 
 @pytest.fixture(scope="module")
 def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
-    near, far = cluster(tmp_path_factory.mktemp("near"), 3), cluster(tmp_path_factory.mktemp("far"), 1)
+    near, far = (
+        Nodes(tmp_path_factory.mktemp("near"), 3, preset=presets.S3),
+        Nodes(tmp_path_factory.mktemp("far"), 1, preset=presets.S3),
+    )
     for nodes, other in ((near, far), (far, near)):
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"]}
         url = f"http://127.0.0.1:{other.ports['n1']}"
@@ -106,7 +109,7 @@ def test_an_upload_in_parts_keeps_its_etag_and_does_not_come_back(sites: Sites, 
     sites.here.put_object(**named)  # is sent after anything else of this key would have been
     until_status(sites.here, "COMPLETED", **named)
     assert history(there, bucket) == history(sites.here, bucket) and len(history(there, bucket)) == 2
-    assert_moved(sites.far.ask("n1", "GET", "/_metrics").body, metrics.REPLICATED_BYTES)
+    assert_moved(sites.far.scrape(), metrics.REPLICATED_BYTES)
 
 
 @pytest.mark.deep

@@ -10,23 +10,18 @@ import pytest
 
 from impl import metrics
 from impl.tests.moved import assert_moved
+from integration.support import presets
 from integration.support.amberio_command import amberio
-from integration.support.cluster import running, wait_until
-from integration.support.s3_cluster import KEYS, S3Nodes, refused
-from integration.support.s3_fixtures import LARGE, unique
-from integration.support.s3_identities import outcome, who
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.presets import KEYS
+from integration.support.s3_fixtures import LARGE, outcome, refused, unique, who
 from integration.support.webhook import Webhook, webhook
 
 EVERYTHING = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:*", "s3:LifecycleExpiration:*"]
 FIELD = re.compile(r'"[^"]*"|\[[^]]*\]|\S+')
 
 
-class WithArchive(S3Nodes):
-    def sections(self) -> dict[str, object]:
-        (directory := self.root / "archive").mkdir(exist_ok=True)
-        place = {"archive_type": "directory", "directory": {"path": str(directory)}}
-        use = {"mode": "none", "evict_above_bytes": 2**40, "request_lifetime_s": 2}
-        return super().sections() | {"archive": place | use}
+ARCHIVE = presets.DIRECTORY_ARCHIVE | {"mode": "none", "evict_above_bytes": 2**40, "request_lifetime_s": 2}
 
 
 @pytest.fixture(scope="module")
@@ -36,16 +31,18 @@ def hook() -> Iterator[Webhook]:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory, hook: Webhook) -> Iterator[S3Nodes]:
+def nodes(tmp_path_factory: pytest.TempPathFactory, hook: Webhook) -> Iterator[Nodes]:
     file = {"name": "file", "kind": "file", "path": "events.ndjson", "accounts": ["*"]}
     often = dict.fromkeys(("lifecycle_every_s", "lifecycle_day_s", "access_logs_every_s", "deliver_every_s"), 0.2)
     rules = {**often, "backlog_max": 20, "targets": [hook.target(), file]}
-    with running(made := WithArchive(tmp_path_factory.mktemp("rules"), 1, s3={"rules": rules})):
+    with running(
+        made := Nodes(tmp_path_factory.mktemp("rules"), 1, preset=presets.S3.plus(archive=ARCHIVE), s3={"rules": rules})
+    ):
         yield made
 
 
 @pytest.fixture(scope="module")
-def s3(nodes: S3Nodes) -> Any:
+def s3(nodes: Nodes) -> Any:
     return nodes.client()
 
 
@@ -67,7 +64,7 @@ def set_rule(s3: Any, bucket: str, **rule: object) -> None:
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == rules
 
 
-def test_a_rule_removes_what_explain_said_it_would(nodes: S3Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
+def test_a_rule_removes_what_explain_said_it_would(nodes: Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
     for key in ("old", "new"):
         s3.put_object(Bucket=bucket, Key=key)
     subscribe(s3, bucket, "hook")
@@ -78,13 +75,13 @@ def test_a_rule_removes_what_explain_said_it_would(nodes: S3Nodes, s3: Any, buck
     set_rule(s3, bucket, Expiration={"Days": 1})
     wait_until(lambda: [event["event"] for event in hook.of(bucket)] == ["LifecycleExpiration:Delete"])
     assert [item["Key"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["new"]
-    assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.LIFECYCLE_STEPS)
+    assert_moved(nodes.scrape(), metrics.LIFECYCLE_STEPS)
     s3.delete_bucket_lifecycle(Bucket=bucket)
     assert outcome(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == "NoSuchLifecycleConfiguration"
 
 
 @pytest.mark.gate
-def test_a_transitioned_body_leaves_the_disk_and_a_restore_brings_it_back(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_transitioned_body_leaves_the_disk_and_a_restore_brings_it_back(nodes: Nodes, s3: Any, bucket: str) -> None:
     body, old = LARGE[:200_000], {"Bucket": bucket, "Key": "old"}
     s3.put_object(**old, Body=body)
     s3.put_object(Bucket=bucket, Key="old but small", Body=b"x")
@@ -102,7 +99,7 @@ def test_a_transitioned_body_leaves_the_disk_and_a_restore_brings_it_back(nodes:
     assert found["Body"].read() == body and "Restore" not in found
 
 
-def test_each_change_through_any_api_is_reported_in_order(nodes: S3Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
+def test_each_change_through_any_api_is_reported_in_order(nodes: Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
     subscribe(s3, bucket, "hook", Filter={"Key": {"FilterRules": [{"Name": "suffix", "Value": ".jpg"}]}})
     photo = {"Bucket": bucket, "Key": "a b/c.jpg"}
     s3.put_object(Bucket=bucket, Key="c.png")
@@ -121,7 +118,7 @@ def test_each_change_through_any_api_is_reported_in_order(nodes: S3Nodes, s3: An
 
 
 def test_a_dead_target_slows_its_bucket_down_and_loses_nothing(
-    nodes: S3Nodes, s3: Any, bucket: str, hook: Webhook
+    nodes: Nodes, s3: Any, bucket: str, hook: Webhook
 ) -> None:
     subscribe(s3, bucket, "hook", "file")
     hook.is_down, keys, file = True, count(), nodes.root / "events.ndjson"
@@ -129,14 +126,14 @@ def test_a_dead_target_slows_its_bucket_down_and_loses_nothing(
     written = {item["Key"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]}
     wait_until(lambda: file.exists() and file.read_text().count("\n") >= len(written))
     assert {json.loads(line)["Records"][0]["s3"]["object"]["key"] for line in file.read_text().splitlines()} == written
-    served = nodes.ask("n1", "GET", "/_metrics").body
+    served = nodes.scrape()
     assert_moved(served, metrics.DELIVERIES, metrics.UNDELIVERED, metrics.UNDELIVERED_OLDEST_SECONDS)
     hook.is_down = False
     wait_until(lambda: {event["key"] for event in hook.of(bucket)} == written)
     wait_until(lambda: outcome(s3.put_object, Bucket=bucket, Key="again") == "ok")
 
 
-def test_a_client_can_name_only_the_targets_and_buckets_of_its_account(nodes: S3Nodes, bucket: str) -> None:
+def test_a_client_can_name_only_the_targets_and_buckets_of_its_account(nodes: Nodes, bucket: str) -> None:
     (other := who(nodes, "other")).create_bucket(Bucket="others")
     for target in ("hook", "http://127.0.0.1/"):
         with refused("InvalidArgument"):
@@ -146,7 +143,7 @@ def test_a_client_can_name_only_the_targets_and_buckets_of_its_account(nodes: S3
         other.put_bucket_logging(Bucket="others", BucketLoggingStatus={"LoggingEnabled": to})
 
 
-def test_requests_are_logged_without_their_signatures(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_requests_are_logged_without_their_signatures(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.create_bucket(Bucket="logs")
     to = {"TargetBucket": "logs", "TargetPrefix": "of/", "TargetObjectKeyFormat": {"PartitionedPrefix": {}}}
     s3.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={"LoggingEnabled": to})
@@ -167,7 +164,7 @@ def test_requests_are_logged_without_their_signatures(nodes: S3Nodes, s3: Any, b
     assert (denied[6], *denied[9:11]) == ("REST.DELETE.OBJECT", "403", "AccessDenied")
     assert (*written[6:8], written[12]) == ("REST.PUT.OBJECT", "a%0Ab", "3")
     assert "Signature=XXXX" in read[8] and read[4] == read[0]
-    wait_until(lambda: b'records_total{outcome="written"}' in nodes.ask("n1", "GET", "/_metrics").body)
-    assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.ACCESS_LOG_RECORDS)
+    wait_until(lambda: b'records_total{outcome="written"}' in nodes.scrape())
+    assert_moved(nodes.scrape(), metrics.ACCESS_LOG_RECORDS)
     s3.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={})
     assert "LoggingEnabled" not in s3.get_bucket_logging(Bucket=bucket)

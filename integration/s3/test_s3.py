@@ -12,9 +12,10 @@ from urllib.parse import quote
 
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import KEYS, S3Nodes, cluster, refused
-from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, s3, unique  # noqa: F401
+from integration.support import presets
+from integration.support.cluster import Nodes, running
+from integration.support.presets import KEYS
+from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, refused, s3, unique  # noqa: F401
 
 NASTY = (
     "plain", "a b", "a+b", "a%20b", "a//b", "/leading", "//two", "trailing/", ".", "..", "../up", "./here", "a/../b",
@@ -28,7 +29,7 @@ NASTY = (
 # -- buckets
 
 
-def test_a_bucket_is_there_on_every_node_from_the_moment_it_is_made_until_it_is_deleted(nodes: S3Nodes) -> None:
+def test_a_bucket_is_there_on_every_node_from_the_moment_it_is_made_until_it_is_deleted(nodes: Nodes) -> None:
     first, *_ = clients = everywhere(nodes)
     first.create_bucket(Bucket="made-here")
     for client in clients:
@@ -45,7 +46,7 @@ def test_a_bucket_is_there_on_every_node_from_the_moment_it_is_made_until_it_is_
     first.create_bucket(Bucket="made-here")
 
 
-def test_a_name_is_given_once(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_a_name_is_given_once(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="kept", Body=b"x")
     s3.create_bucket(Bucket=bucket)  # allowed, as in us-east-1: tools use this to make sure that their buckets exist
     assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"x"
@@ -81,7 +82,7 @@ def test_list_buckets_pages_by_prefix(s3: Any) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 64 * 1024, 64 * 1024 + 1, len(LARGE)])
-def test_what_is_put_is_got_from_every_node(nodes: S3Nodes, bucket: str, size: int) -> None:
+def test_what_is_put_is_got_from_every_node(nodes: Nodes, bucket: str, size: int) -> None:
     first, *_ = clients = everywhere(nodes)
     body = LARGE[:size]
     put = first.put_object(Bucket=bucket, Key="k", Body=body)
@@ -182,7 +183,7 @@ def test_writes_keep_to_their_conditions(s3: Any, bucket: str) -> None:
     s3.delete_object(Bucket=bucket, Key="k", IfMatch=second)
 
 
-def test_of_many_who_make_an_object_at_once_one_wins(nodes: S3Nodes, bucket: str) -> None:
+def test_of_many_who_make_an_object_at_once_one_wins(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes) * 3
 
     def make(number: int, key: str) -> str:
@@ -232,7 +233,7 @@ def test_a_body_that_is_not_the_one_that_was_announced_is_not_written(s3: Any, b
 # -- authentication
 
 
-def test_a_wrong_signature_is_refused(nodes: S3Nodes, bucket: str) -> None:
+def test_a_wrong_signature_is_refused(nodes: Nodes, bucket: str) -> None:
     with refused("SignatureDoesNotMatch", 403):
         nodes.client(secret="not-the-secret").list_buckets()
     with refused("InvalidAccessKeyId", 403):
@@ -243,7 +244,7 @@ def test_a_wrong_signature_is_refused(nodes: S3Nodes, bucket: str) -> None:
 
 
 @pytest.mark.parametrize("config", [{"signature_version": "s3v4"}, {}], ids=["version 4", "boto3's default"])
-def test_a_presigned_url_works_with_plain_http(nodes: S3Nodes, bucket: str, config: dict[str, str]) -> None:
+def test_a_presigned_url_works_with_plain_http(nodes: Nodes, bucket: str, config: dict[str, str]) -> None:
     s3 = nodes.client(**config)
     for key in ("k", "größe/a b+c"):
         put = s3.generate_presigned_url("put_object", {"Bucket": bucket, "Key": key, "ContentType": "text/a"})
@@ -282,7 +283,7 @@ def test_lists_page_with_prefixes_and_delimiters(s3: Any, bucket: str) -> None:
         s3.list_objects_v2(Bucket=bucket, ContinuationToken="nonsense")
 
 
-def test_a_list_sees_every_write_that_was_acknowledged_by_any_node(nodes: S3Nodes, bucket: str) -> None:
+def test_a_list_sees_every_write_that_was_acknowledged_by_any_node(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
     for number in range(12):
         writer, reader = clients[number % len(clients)], clients[(number + 1) % len(clients)]
@@ -335,7 +336,7 @@ def test_a_copy_has_the_same_bytes_and_the_metadata_that_was_asked_for(s3: Any, 
 # -- the rest
 
 
-def test_what_is_not_offered_says_so_in_xml(s3: Any, nodes: S3Nodes, bucket: str) -> None:
+def test_what_is_not_offered_says_so_in_xml(s3: Any, nodes: Nodes, bucket: str) -> None:
     with refused("NotImplemented", 501):
         s3.get_object_torrent(Bucket=bucket, Key="k")
     with refused("NotImplemented", 501):
@@ -349,14 +350,14 @@ def test_what_is_not_offered_says_so_in_xml(s3: Any, nodes: S3Nodes, bucket: str
         assert 400 <= reply.status < 502 and reply.body.startswith(b"<?xml"), (method, path, reply)
 
 
-def test_even_the_connection_layer_refuses_in_xml(nodes: S3Nodes) -> None:
+def test_even_the_connection_layer_refuses_in_xml(nodes: Nodes) -> None:
     for path, headers in (("/bucket-x/k", {"Transfer-Encoding": "gzip"}), ("/" + "k" * 9000, {})):
         reply = nodes.ask("n1", "PUT", path, headers=headers)
         assert reply.status >= 400 and reply.body.startswith(b"<?xml"), reply
         assert "error" in nodes.ask("n1", "PUT", "/_" + path, headers=headers).json
 
 
-def test_native_lists_and_reads_never_show_system_paths(nodes: S3Nodes, s3: Any, bucket: str) -> None:
+def test_native_lists_and_reads_never_show_system_paths(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="seen/by both", Body=b"x")
     nodes.put("n1", "!before", b"x")
     cursor: dict[str, str] = {}
@@ -377,17 +378,19 @@ def test_native_lists_and_reads_never_show_system_paths(nodes: S3Nodes, s3: Any,
 
 @pytest.mark.gate
 def test_without_keys_everything_is_denied_unless_everybody_is_let_in(tmp_path_factory: pytest.TempPathFactory) -> None:
-    closed = cluster(tmp_path_factory.mktemp("closed"), 1, s3={"credentials_file": ""})
+    closed = Nodes(tmp_path_factory.mktemp("closed"), 1, preset=presets.S3, s3={"credentials_file": ""})
     with running(closed):
         with refused("AccessDenied", 403):
             closed.client().list_buckets()
         assert closed.ask("n1", "GET", "/").status == 403
-    with running(cluster(tmp_path_factory.mktemp("open"), 1, s3={"credentials_file": "", "anonymous": True})) as opened:
+    with running(
+        Nodes(tmp_path_factory.mktemp("open"), 1, preset=presets.S3, s3={"credentials_file": "", "anonymous": True})
+    ) as opened:
         assert opened.ask("n1", "PUT", "/free-for-all").status == 200
         assert opened.ask("n1", "PUT", "/free-for-all/k", b"x").status == 200
         assert opened.ask("n1", "GET", "/free-for-all/k").body == b"x"
         assert "native.anonymous and s3.anonymous" in opened.log("n1")
-    with running(cluster(tmp_path_factory.mktemp("off"), 1, s3={"enabled": False})) as off:
+    with running(Nodes(tmp_path_factory.mktemp("off"), 1, preset=presets.S3, s3={"enabled": False})) as off:
         assert off.ask("n1", "GET", "/").json["error"]["code"] == "NoSuchRoute"
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from impl.api.http.connection import LINGER_S
-from integration.support.cluster import running, wait_until
-from integration.support.s3_cluster import S3Nodes, cluster
+from integration.support import presets
+from integration.support.cluster import Nodes, running, wait_until
 from integration.support.s3_fixtures import LARGE
 
 pytestmark = pytest.mark.deep
@@ -21,16 +21,17 @@ CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 @pytest.fixture(scope="module", params=OPTIONS)
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     settings = {"simple_keys": True}
     directory = tmp_path_factory.mktemp(request.param)
-    with running(cluster(directory, 1, *OPTIONS[request.param], s3=settings, limits=LIMITS)) as started:
-        assert isinstance(started, S3Nodes)
+    with running(
+        Nodes(directory, 1, preset=presets.S3, options=OPTIONS[request.param], s3=settings, limits=LIMITS)
+    ) as started:
         started.client().create_bucket(Bucket="bucket")
         yield started
 
 
-def connected(nodes: S3Nodes) -> Any:
+def connected(nodes: Nodes) -> Any:
     return closing(socket.create_connection(("127.0.0.1", nodes.ports["n1"]), timeout=WAIT_S))
 
 
@@ -65,7 +66,7 @@ def ends(client: socket.socket) -> bytes:
 
 
 @pytest.mark.parametrize("size_bytes", [100, 200_000], ids=["small", "large"])
-def test_an_upload_that_stalls_gets_request_timeout_and_writes_nothing(nodes: S3Nodes, size_bytes: int) -> None:
+def test_an_upload_that_stalls_gets_request_timeout_and_writes_nothing(nodes: Nodes, size_bytes: int) -> None:
     with connected(nodes) as client:
         client.sendall(head("PUT", "/bucket/stalled", f"Content-Length: {size_bytes}") + bytes(size_bytes - 1))
         header, body = reply(client)
@@ -75,7 +76,7 @@ def test_an_upload_that_stalls_gets_request_timeout_and_writes_nothing(nodes: S3
     assert "Contents" not in nodes.client().list_objects_v2(Bucket="bucket", Prefix="stalled")
 
 
-def test_an_upload_that_trickles_gets_request_timeout(nodes: S3Nodes) -> None:
+def test_an_upload_that_trickles_gets_request_timeout(nodes: Nodes) -> None:
     with connected(nodes) as client:
         client.sendall(head("PUT", "/bucket/trickled", "Content-Length: 200000"))
         client.settimeout(0.3)
@@ -89,17 +90,17 @@ def test_an_upload_that_trickles_gets_request_timeout(nodes: S3Nodes) -> None:
         assert received.startswith(b"HTTP/1.1 400 ") and b"<Code>RequestTimeout</Code>" in received
 
 
-def test_a_reader_that_does_not_read_is_cut_off(nodes: S3Nodes) -> None:
+def test_a_reader_that_does_not_read_is_cut_off(nodes: Nodes) -> None:
     nodes.client().put_object(Bucket="bucket", Key="unread", Body=LARGE * 4)
     with connected(nodes) as client:
         client.sendall(head("GET", "/bucket/unread"))
         client.recv(1)
         # the request for metrics is the only connection left
-        wait_until(lambda: b"amberio_http_connections 1.0" in nodes.ask("n1", "GET", "/_metrics").body)
+        wait_until(lambda: b"amberio_http_connections 1.0" in nodes.scrape())
         assert len(ends(client)) < 4 * len(LARGE)
 
 
-def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: S3Nodes) -> None:
+def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: Nodes) -> None:
     body = bytes(1000)
     expecting = ("Expect: 100-continue", f"Content-Length: {len(body)}")
     with connected(nodes) as client:
@@ -124,7 +125,7 @@ def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: S3
     ids=lambda value: value if isinstance(value, str) and value.isalpha() else "",
 )
 def test_who_waits_for_100_continue_is_refused_before_it_sends(
-    nodes: S3Nodes, target: str, headers: tuple[str, ...], secret: str | None, refusal: str
+    nodes: Nodes, target: str, headers: tuple[str, ...], secret: str | None, refusal: str
 ) -> None:
     expecting = ("Expect: 100-continue", "Content-Length: 1000000", *headers)
     with connected(nodes) as client:
@@ -136,7 +137,7 @@ def test_who_waits_for_100_continue_is_refused_before_it_sends(
         assert ends(client) == b""
 
 
-def test_after_an_error_a_small_body_is_passed_over_and_the_connection_goes_on(nodes: S3Nodes) -> None:
+def test_after_an_error_a_small_body_is_passed_over_and_the_connection_goes_on(nodes: Nodes) -> None:
     with connected(nodes) as client:
         for _ in range(3):
             client.sendall(head("PUT", "/no-such-bucket/k", "Content-Length: 60000") + bytes(60000))
@@ -146,7 +147,7 @@ def test_after_an_error_a_small_body_is_passed_over_and_the_connection_goes_on(n
         assert reply(client)[0].startswith(b"HTTP/1.1 200 ")
 
 
-def test_after_an_error_a_large_body_ends_the_connection(nodes: S3Nodes) -> None:
+def test_after_an_error_a_large_body_ends_the_connection(nodes: Nodes) -> None:
     with connected(nodes) as client:
         client.sendall(head("PUT", "/no-such-bucket/k", "Content-Length: 100000000") + bytes(100_000))
         header, body = reply(client)

@@ -1,6 +1,5 @@
 """S3 over TLS: boto3 with its own certificate authority, on a node that also serves clients without TLS."""
 
-import ipaddress
 import os
 import re
 import resource
@@ -12,111 +11,28 @@ import ssl
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-import boto3.session
 import botocore.config
 import botocore.exceptions
 import pytest
 import urllib3
 from boto3.s3.transfer import TransferConfig
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from impl.access.tests.policies import S3, allow, document
 from impl.api.http.accepting import ACCEPT_BATCH
 from impl.config.tls import TlsSettings, server_context
 from impl.errors import ConfigError
-from integration.support.cluster import running, wait_until
-from integration.support.s3_cluster import KEYS, S3Nodes
+from integration.support.cluster import wait_until
 from integration.support.s3_fixtures import LARGE
-from tracegen.backends.spawning import free_ports
+from integration.support.tls import CLIENTS_MAX, TlsNodes, certificate
+from integration.support.tls import nodes as nodes
 
 pytestmark = pytest.mark.gate
 
-CLIENTS_MAX = 40
 CLOSING_TURNS = 6  # of the event loop, in which it takes over a displaced connection, sees its end, and closes it
-LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
-OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
-
-
-@dataclass
-class TlsNodes(S3Nodes):
-    """One node, with TLS on a second port; `files` are its certificate and key."""
-
-    tls_port: int = 0
-    files: dict[str, str] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        node = {
-            "node_id": "n1",
-            "bind_addr": f"127.0.0.1:{self.ports['n1']}",
-            "tls_bind_addr": f"127.0.0.1:{self.tls_port}",
-            "disks": [{"path": str(self.disk("n1"))}],
-        }
-        return {**super().sections(), "initial_cluster": {"nodes": [node]}, "tls": self.files}
-
-    def by_tls(self, verify: str) -> Any:
-        """A boto3 client that trusts the certificates in `verify`."""
-        config = botocore.config.Config(
-            s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}, signature_version="s3v4"
-        )
-        return boto3.session.Session().client(
-            "s3",
-            endpoint_url=f"https://127.0.0.1:{self.tls_port}",
-            aws_access_key_id="AKIAALICE",
-            aws_secret_access_key=KEYS["AKIAALICE"],
-            region_name="us-east-1",
-            verify=verify,
-            config=config,
-        )
-
-
-def certificate(directory: Path, name: str, password: bytes | None = None) -> dict[str, str]:
-    """Make a self-signed certificate for 127.0.0.1 and its key, as files."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-    now = datetime.now(UTC)
-    made = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - timedelta(hours=1))
-        .not_valid_after(now + timedelta(hours=1))
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), False)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
-        .sign(key, hashes.SHA256())
-    )
-    files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
-    files["certificate_file"].write_bytes(made.public_bytes(serialization.Encoding.PEM))
-    encryption = serialization.BestAvailableEncryption(password) if password else serialization.NoEncryption()
-    files["key_file"].write_bytes(
-        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
-    )
-    files["key_file"].chmod(0o600)
-    return {kind: str(file) for kind, file in files.items()}
-
-
-@pytest.fixture(scope="module", params=OPTIONS)
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsNodes]:
-    directory = tmp_path_factory.mktemp(request.param)
-    files = certificate(directory, "own")
-    (port,) = free_ports(1)
-    with running(
-        TlsNodes(directory, 1, options=OPTIONS[request.param], tls_port=port, files=files, limits=LIMITS)
-    ) as started:
-        assert isinstance(started, TlsNodes)
-        started.client().create_bucket(Bucket="bucket")
-        yield started
 
 
 @pytest.fixture
@@ -222,7 +138,7 @@ def test_a_tls_client_that_does_not_read_is_cut_off(nodes: TlsNodes, s3: Any) ->
 
 
 def _connections(nodes: TlsNodes) -> int:
-    found = re.search(rb"^amberio_http_connections (\d+)", nodes.ask("n1", "GET", "/_metrics").body, re.MULTILINE)
+    found = re.search(rb"^amberio_http_connections (\d+)", nodes.scrape(), re.MULTILINE)
     assert found is not None
     return int(found[1])
 
@@ -322,7 +238,7 @@ def test_a_certificate_that_cannot_be_used_is_a_clear_error(tmp_path: Path) -> N
 
 def test_a_node_does_not_start_with_another_ones_key(tmp_path: Path) -> None:
     files = certificate(tmp_path, "own") | {"key_file": certificate(tmp_path, "other")["key_file"]}
-    nodes = TlsNodes(tmp_path / "cluster", 1, tls_port=free_ports(1)[0], files=files)
+    nodes = TlsNodes(tmp_path / "cluster", 1, files=files)
     command = [sys.executable, "-m", "impl.server", "--config", str(nodes.config("n1")), "--node", "n1"]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=30, stdin=subprocess.DEVNULL)
     assert ended.returncode == 2 and "Traceback" not in ended.stderr

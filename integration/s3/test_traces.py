@@ -3,35 +3,20 @@
 The clients' answers about versions are checked too, so a server that breaks a promise about versions is refused.
 """
 
-import subprocess
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from checker.history.amberio.model import find_anomalies
-from checker.history.amberio.operations import ObjectOperation, read_operations
 from checker.trace.load import load
-from checker.verdict import Verdict
-from integration.traces.recombination import BIN, MANIFEST, ROOT, run_of_processes, run_of_simulator
-from tracegen.core.run_paths import RunPaths
+from integration.support.runs import history, verified
+from integration.traces.recombination import MANIFEST, run_of_processes, run_of_simulator
 
 pytestmark = pytest.mark.deep
 
 SCENARIO = "s3-versions"
-TIMEOUT_S = 400
-
-
-def verified(run: Path) -> Verdict:
-    command = [str(BIN / "checker"), "verify", str(run), "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT)
-    return msgspec.json.decode(done.stdout, type=Verdict)
-
-
-def history(run: Path) -> list[ObjectOperation]:
-    return read_operations(RunPaths(run).history)
 
 
 @pytest.fixture(scope="module", params=[run_of_processes, run_of_simulator], ids=["processes", "simulator"])

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from integration.support.s3_cluster import S3Nodes
+from integration.support.cluster import Nodes
 from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, s3  # noqa: F401
 
 
@@ -50,7 +50,7 @@ def listed(s3: Any, bucket: str, **more: Any) -> list[tuple[str, str, bool, bool
     return [(entry["Key"], entry["VersionId"], entry["IsLatest"], marker) for entry, marker in both]
 
 
-def test_each_put_makes_a_version_that_every_node_reads_by_its_id(nodes: S3Nodes, versioned: str) -> None:
+def test_each_put_makes_a_version_that_every_node_reads_by_its_id(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
     ids = [put(client, versioned, "k", b"%d" % number) for number, client in enumerate(clients * 2)]
     assert len(set(ids)) == len(ids)
@@ -172,7 +172,7 @@ def test_conditions_ask_the_version_that_they_are_about(s3: Any, versioned: str)
     assert body_of(s3, versioned, "k") == b"third"
 
 
-def test_of_many_who_create_one_key_where_versions_are_kept_one_does(nodes: S3Nodes, versioned: str) -> None:
+def test_of_many_who_create_one_key_where_versions_are_kept_one_does(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
 
     def create(number: int) -> str | None:
@@ -189,7 +189,7 @@ def test_of_many_who_create_one_key_where_versions_are_kept_one_does(nodes: S3No
     assert [version for _, version, _, _ in listed(clients[0], versioned)] == made
 
 
-def test_writes_through_all_nodes_at_once_each_keep_their_version(nodes: S3Nodes, versioned: str) -> None:
+def test_writes_through_all_nodes_at_once_each_keep_their_version(nodes: Nodes, versioned: str) -> None:
     """A write with an unknown outcome is retried by its client, and still makes only one version.
 
     There are 16 writes, because a path remembers no more: a retry after 16 other writes has an unknown outcome.
@@ -258,7 +258,7 @@ def test_tags_and_acls_change_one_version_and_none_of_its_bytes(s3: Any, version
     assert body_of(s3, versioned, "k", first) == b"first"
 
 
-def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: S3Nodes, versioned: str) -> None:
+def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
     first = put(clients[0], versioned, "k", b"first")
 
@@ -276,7 +276,7 @@ def test_amendments_at_once_through_all_nodes_lose_no_write(nodes: S3Nodes, vers
     assert len(clients[0].get_object_tagging(Bucket=versioned, Key="k", VersionId=first)["TagSet"]) == 1
 
 
-def test_tags_and_acl_changed_at_once_are_both_changed(nodes: S3Nodes, bucket: str) -> None:
+def test_tags_and_acl_changed_at_once_are_both_changed(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes)
     with ThreadPoolExecutor(2) as pool:
         for number in range(12):

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from integration.support import presets
 from integration.support.cluster import Nodes, Reply, running
-from integration.support.s3_cluster import S3Nodes, cluster, refused
 from integration.support.s3_fixtures import bucket as bucket
+from integration.support.s3_fixtures import refused
 from integration.support.s3_fixtures import s3 as s3
 
 INDEX = {"IndexDocument": {"Suffix": "index.html"}}
@@ -18,12 +19,14 @@ Visit = Callable[..., Reply]
 @pytest.fixture(scope="module", params=[(), pytest.param(("--http-server=tornado",), marks=pytest.mark.deep)])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     domains = {"website_domains": ["web.test", "www.example.org"]}
-    with running(cluster(tmp_path_factory.mktemp("website"), 1, *request.param, s3=domains)) as started:
+    with running(
+        Nodes(tmp_path_factory.mktemp("website"), 1, preset=presets.S3, options=request.param, s3=domains)
+    ) as started:
         yield started
 
 
 @pytest.fixture
-def visit(nodes: S3Nodes, s3: Any, bucket: str) -> Visit:
+def visit(nodes: Nodes, s3: Any, bucket: str) -> Visit:
     """Asks the website of a bucket in which each object holds its key, and those that end in .html are public."""
     public = {
         "Effect": "Allow",
@@ -86,7 +89,7 @@ def test_rules_and_objects_redirect(visit: Visit, s3: Any, bucket: str) -> None:
     assert moved(visit("/")) == (200, None)
 
 
-def test_a_bucket_that_is_named_like_a_domain_is_served_there(nodes: S3Nodes, s3: Any) -> None:
+def test_a_bucket_that_is_named_like_a_domain_is_served_there(nodes: Nodes, s3: Any) -> None:
     name, everything = "www.example.org", {"RedirectAllRequestsTo": {"HostName": "example.org"}}
     s3.create_bucket(Bucket=name)
     for wrong in ({}, INDEX | everything, {"IndexDocument": {"Suffix": "a/b"}}):
@@ -100,7 +103,7 @@ def test_a_bucket_that_is_named_like_a_domain_is_served_there(nodes: S3Nodes, s3
     assert moved(reply) == (301, "http://example.org/a") and reply.headers["access-control-allow-origin"] == "*"
 
 
-def test_where_requesters_pay_other_accounts_must_agree(nodes: S3Nodes, visit: Visit, s3: Any, bucket: str) -> None:
+def test_where_requesters_pay_other_accounts_must_agree(nodes: Nodes, visit: Visit, s3: Any, bucket: str) -> None:
     bob, page = nodes.client(key="AKIABOB"), {"Bucket": bucket, "Key": "index.html"}
     s3.put_bucket_request_payment(Bucket=bucket, RequestPaymentConfiguration={"Payer": "Requester"})
     with refused("AccessDenied"):

@@ -38,14 +38,13 @@ class RottingNodes(Nodes):
         database.close()
 
     def metric(self, node: str, name: str) -> float:
-        text = self.ask(node, "GET", "/_metrics").body.decode()
+        text = self.scrape(node).decode()
         return next(float(line.split()[1]) for line in text.splitlines() if line.startswith(f"{name} "))
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RottingNodes]:
     with running(RottingNodes(tmp_path_factory.mktemp("rotting"), 3, limits={"cache_bytes": 1})) as started:
-        assert isinstance(started, RottingNodes)
         assert started.ask("n1", "PUT", "/bucket").status == 200
         yield started
 
@@ -95,7 +94,6 @@ def test_a_list_and_a_write_do_not_fail_at_a_node_with_a_row_that_cannot_be_deco
 
 def test_the_only_copy_of_a_row_that_rots_is_not_served_and_all_else_is(tmp_path: Path) -> None:
     with running(RottingNodes(tmp_path, 1, limits={"cache_bytes": 1})) as alone:
-        assert isinstance(alone, RottingNodes)
         for path in ("a", "b", "c"):
             assert alone.put("n1", path, BODY).status == 201
         alone.rot("n1", "b", "head = x'c1c1c1'")

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from checker.verify import Options, verify
-from integration.storage.test_disk_lost import back
 from integration.support.cluster import Nodes, running
+from integration.support.disks import wait_until_caught_up
 from integration.traces.recombination import run_of_processes
 
 pytestmark = pytest.mark.deep
@@ -58,7 +58,7 @@ def test_a_node_that_finds_its_disk_damaged_takes_over_what_the_others_have(tmp_
         nodes.put("n1", "later", b"meanwhile")
         nodes.start("n2")
         assert (nodes.disk("n2") / "registers.db.damaged").exists()
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         nodes.kill("n1")
         assert (nodes.get("n2", "kept").body, nodes.get("n2", "later").body) == (b"before", b"meanwhile")
 

@@ -5,7 +5,6 @@ A node begins no life before enough others have reported which one it is, and do
 
 import re
 import shutil
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,14 +12,18 @@ from pathlib import Path
 import apsw
 import pytest
 
-from integration.storage.test_disks import TwoDisks
-from integration.support.administered import Administered
-from integration.support.cluster import Nodes, running
+from integration.support import presets
+from integration.support.cluster import WAIT_S, Nodes, running
+from integration.support.disks import (
+    accepted,
+    disk_generation,
+    query_number,
+    started,
+    wait_for_health_text,
+    wait_until_caught_up,
+)
 
 pytestmark = pytest.mark.deep
-
-HEALTH = "/_/api/v1/healthz"
-WAIT_S = 60.0
 
 
 @pytest.fixture
@@ -29,56 +32,16 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
         yield nodes
 
 
-def row(database: Path, query: str) -> int:
-    """The first number in the result of a query on a node's database."""
-    connection = apsw.Connection(str(database), flags=apsw.SQLITE_OPEN_READONLY)
-    try:
-        return int(connection.execute(query).fetchone()[0])
-    finally:
-        connection.close()
-
-
-def disk_generation(nodes: Nodes, node: str, disk: str = "") -> int:
-    return row(nodes.disk(node) / disk / "registers.db", "SELECT value FROM node WHERE key = 'disk_generation'")
-
-
 def behind(nodes: Nodes, node: str, disk: str = "") -> int:
     """The number of slots that a disk knows it has lost."""
-    return row(nodes.disk(node) / disk / "registers.db", "SELECT count(*) FROM behind")
-
-
-def accepted(nodes: Nodes, node: str, disk: str = "") -> int:
-    """The number of paths for which a disk has an accepted head, without the system's own."""
-    return row(
-        nodes.disk(node) / disk / "registers.db",
-        "SELECT count(*) FROM registers WHERE accepted_node <> '' AND path NOT LIKE '/%'",
-    )
+    return query_number(nodes.disk(node) / disk / "registers.db", "SELECT count(*) FROM behind")
 
 
 def known(nodes: Nodes, node: str, of: str) -> int:
     """The life of another node, as recorded on this node's disk."""
-    return row(nodes.disk(node) / "registers.db", f"SELECT coalesce(max(life), 0) FROM lives WHERE node = '{of}'")
-
-
-def started(nodes: Nodes, node: str, init: bool = False) -> "subprocess.Popen[bytes]":
-    """Start a node without waiting for it."""
-    with (nodes.root / f"{node}.log").open("ab") as log:
-        return subprocess.Popen([*nodes.command(node), *(["--init"] if init else [])], stdout=log, stderr=log)
-
-
-def wait_for_health_text(nodes: Nodes, node: str, text: str) -> None:
-    """Wait until a node that does not serve yet reports this about itself."""
-    end_s = time.monotonic() + WAIT_S
-    while True:
-        try:
-            reply = nodes.ask(node, "GET", HEALTH, timeout_s=2)
-            response = f"{reply.status} {reply.body!r}"
-            if reply.status == 503 and text in reply.body.decode():
-                return
-        except OSError as error:
-            response = str(error)
-        assert time.monotonic() < end_s, f"{node} answers {response}, without {text!r}: {nodes.log(node)}"
-        time.sleep(0.05)
+    return query_number(
+        nodes.disk(node) / "registers.db", f"SELECT coalesce(max(life), 0) FROM lives WHERE node = '{of}'"
+    )
 
 
 def test_the_nodes_of_a_new_cluster_are_in_their_first_life_and_know_it_of_each_other(nodes: Nodes) -> None:
@@ -86,24 +49,6 @@ def test_the_nodes_of_a_new_cluster_are_in_their_first_life_and_know_it_of_each_
         assert (disk_generation(nodes, node), behind(nodes, node)) == (1, 0)
         for other in set(nodes.names) - {node}:
             assert known(nodes, node, other) == 1
-
-
-def is_back(nodes: Nodes, node: str) -> bool:
-    try:
-        is_healthy = nodes.ask(node, "GET", HEALTH).status == 200
-        has_caught_up = "\namberio_rejoin_slots_behind 0.0\n" in nodes.ask(node, "GET", "/_metrics").body.decode()
-        assert has_caught_up or not is_healthy, "an operator would go on to the next node"
-        return has_caught_up
-    except OSError:
-        return False  # the listener of the uninitialised node is closed, and the real one is not open yet
-
-
-def back(nodes: Nodes, node: str) -> None:
-    """Wait until a node has caught up."""
-    end_s = time.monotonic() + WAIT_S
-    while not is_back(nodes, node):
-        assert time.monotonic() < end_s, nodes.log(node)[-2000:]
-        time.sleep(0.05)
 
 
 def test_a_node_that_lost_its_disk_catches_up_and_is_a_full_member(nodes: Nodes) -> None:
@@ -117,7 +62,7 @@ def test_a_node_that_lost_its_disk_catches_up_and_is_a_full_member(nodes: Nodes)
         assert nodes.put("n3", f"kept/{number}", bodies[f"kept/{number}"]).status == 201
     assert nodes.delete("n1", "kept/1").status == 200
     nodes.start("n2")
-    back(nodes, "n2")
+    wait_until_caught_up(nodes, "n2")
     assert (disk_generation(nodes, "n2"), behind(nodes, "n2"), accepted(nodes, "n2")) == (2, 0, 20)
     assert [known(nodes, node, "n2") for node in ("n1", "n3")] == [2, 2]
     nodes.kill("n1")
@@ -138,7 +83,7 @@ def test_one_of_two_nodes_loses_its_disk_and_both_serve_every_acknowledged_write
         nodes.kill("n2")
         shutil.rmtree(nodes.disk("n2"))
         nodes.start("n2")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         for node in nodes.names:
             for path, body in bodies.items():
                 reply = nodes.get(node, path)
@@ -157,7 +102,7 @@ def test_a_body_that_rotted_on_the_only_other_node_keeps_the_cluster_from_nothin
         shutil.rmtree(nodes.disk("n2"))
         part.write_bytes(b"x" + part.read_bytes()[1:])
         nodes.start("n2")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert {nodes.get(node, "good").body for node in nodes.names} == {b"good"}
         assert nodes.get("n2", "lost").status >= 500, "it is an error, and neither a 404 nor other bytes"
         assert nodes.put("n2", "lost", b"anew").status in (200, 201)
@@ -178,7 +123,7 @@ def test_a_node_that_lost_its_disk_does_not_vote_before_all_others_have_heard_of
         status = nodes.put("n1", "q", b"z").status
         assert status == 503 or behind(nodes, "n2") == 0, "one of two is no quorum, if the other one forgot"
         nodes.start("n3")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert nodes.put("n2", "q", b"z").status in (200, 201)
     finally:
         process.kill()
@@ -197,9 +142,12 @@ def test_with_too_few_others_an_empty_disk_waits_and_says_for_whom(nodes: Nodes)
         assert nodes.ask("n2", "PUT", "/_/api/v1/blobs/p", b"x").status == 503
         assert nodes.ask("n2", "GET", "/_/api/v1/nodes").status == 503
         assert [nodes.ask("n2", "GET", probe).status for probe in ("/_health", "/_ready")] == [200, 503]
-        assert row(nodes.disk("n2") / "registers.db", "SELECT count(*) FROM node WHERE key = 'disk_generation'") == 0
+        assert (
+            query_number(nodes.disk("n2") / "registers.db", "SELECT count(*) FROM node WHERE key = 'disk_generation'")
+            == 0
+        )
         nodes.start("n3")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert disk_generation(nodes, "n2") == 2, "it had what it waited for"
     finally:
         waiting.kill()
@@ -242,20 +190,20 @@ def test_a_disk_that_was_replaced_and_comes_back_is_caught_up_as_an_empty_one_is
     nodes.start("n1", "n3")
     old.rename(nodes.disk("n2"))
     nodes.start("n2")
-    back(nodes, "n2")
+    wait_until_caught_up(nodes, "n2")
     assert disk_generation(nodes, "n2") == 3
     nodes.kill("n1")
     assert nodes.get("n2", "p").body == b"new"
 
 
 def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) -> None:
-    with running(TwoDisks(tmp_path, 3)) as nodes:
+    with running(Nodes(tmp_path, 3, disk_names=("a", "b"))) as nodes:
         paths = [f"p/{number}" for number in range(30)]
         assert all(nodes.put("n1", path, path.encode()).status == 201 for path in paths)
         nodes.kill("n2")
         shutil.rmtree(nodes.disk("n2") / "b")
         nodes.start("n2")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert disk_generation(nodes, "n2", "a") == disk_generation(nodes, "n2", "b") == 2
         assert accepted(nodes, "n2", "a") + accepted(nodes, "n2", "b") == len(paths)
         nodes.kill("n1")
@@ -265,7 +213,7 @@ def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) 
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_the_parts_of_an_unfinished_upload_outlive_the_replacement_of_every_disk(tmp_path: Path, count: int) -> None:
-    with running(Administered(tmp_path, count, replication={"total_slots": 4})) as nodes:
+    with running(Nodes(tmp_path, count, preset=presets.CLOSED, replication={"total_slots": 4})) as nodes:
         nodes.wait_for("healthy")
         assert nodes.request("PUT /photos").status == 200
         (upload_id,) = re.findall("<UploadId>(.*?)<", nodes.request("POST /photos/one?uploads", b"").body.decode())

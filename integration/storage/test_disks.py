@@ -2,7 +2,6 @@
 
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import apsw
@@ -16,17 +15,9 @@ pytestmark = pytest.mark.deep
 LARGE = bytes(range(256)) * 40_000
 
 
-@dataclass
-class TwoDisks(Nodes):
-    """A cluster whose nodes have two disks, `a` and `b`."""
-
-    def node_disks(self, node: str) -> list[dict[str, object]]:
-        return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
-
-
 @pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[TwoDisks]:
-    with running(TwoDisks(tmp_path, 3, trace=True)) as nodes:
+def nodes(tmp_path: Path) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path, 3, disk_names=("a", "b"), trace=True)) as nodes:
         yield nodes
 
 
@@ -44,7 +35,7 @@ def assert_all_there(nodes: Nodes, bodies: dict[str, bytes], reader: str) -> Non
     assert {item["path"] for item in nodes.page(reader, limit="1000")["items"]} >= set(bodies)
 
 
-def test_objects_of_nodes_with_two_disks_outlive_restarts_and_kills(nodes: TwoDisks) -> None:
+def test_objects_of_nodes_with_two_disks_outlive_restarts_and_kills(nodes: Nodes) -> None:
     bodies = write_some(nodes, "first", "n1")
     nodes.kill("n2")
     bodies |= write_some(nodes, "second", "n3")
@@ -79,7 +70,7 @@ def test_one_full_disk_takes_nothing_from_the_other(tmp_path: Path) -> None:
     if mounted.returncode != 0:
         pytest.skip(f"cannot mount a small file system here: {mounted.stderr.strip()}")
     try:
-        with running(TwoDisks(tmp_path, 1)) as nodes:
+        with running(Nodes(tmp_path, 1, disk_names=("a", "b"))) as nodes:
             statuses = {f"p/{n}": nodes.put("n1", f"p/{n}", bytes(60_000)).status for n in range(160)}
             assert set(statuses.values()) == {201, 507}
             written = [path for path, status in statuses.items() if status == 201]

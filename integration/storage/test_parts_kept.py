@@ -3,13 +3,15 @@
 import hashlib
 import re
 import sqlite3
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from integration.support import presets
 from integration.support.cluster import Nodes, blob, read_files, running, wait_until
+from integration.support.presets import Preset
 
 pytestmark = pytest.mark.gate
 
@@ -20,16 +22,13 @@ GRACE_S = 3.0
 
 @dataclass
 class KeepingNodes(Nodes):
-    """A cluster with these settings for the maintenance of parts."""
+    """A cluster whose parts a test inspects."""
 
-    healing: Mapping[str, object] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        return {"healing": dict(self.healing), "s3": {"anonymous": True}}
+    preset: Preset = presets.ANONYMOUS_S3
 
     def counted(self, node: str, prefix: str) -> dict[str, float]:
         """The counters in a node's metrics whose names begin with this prefix."""
-        text = self.ask(node, "GET", "/_metrics").body.decode()
+        text = self.scrape(node).decode()
         return {name: float(value) for name, value in re.findall(rf"^{prefix}_(\w+)_total (\S+)", text, re.MULTILINE)}
 
     def parts(self, node: str) -> dict[str, Path]:
@@ -41,7 +40,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeepingNodes]:
     healing = {"every_s": 600, "parts_every_s": 0.2, "parts_grace_s": GRACE_S, "scrub_bytes_per_s": 64 * 1024 * 1024}
     limits = {"cache_bytes": 1}  # so that reads go to the database
     with running(KeepingNodes(tmp_path_factory.mktemp("kept"), 3, limits=limits, healing=healing)) as started:
-        assert isinstance(started, KeepingNodes)
         yield started
 
 

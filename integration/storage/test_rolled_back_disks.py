@@ -13,9 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from integration.storage.test_disk_lost import WAIT_S, back, disk_generation, row, started, wait_for_health_text
-from integration.storage.test_disks import TwoDisks
-from integration.support.cluster import Nodes, running, wait_until
+from integration.support.cluster import WAIT_S, Nodes, running, wait_until
+from integration.support.disks import disk_generation, query_number, started, wait_for_health_text, wait_until_caught_up
 
 pytestmark = pytest.mark.deep
 
@@ -32,7 +31,7 @@ def snapshot(nodes: Nodes, node: str) -> Path:
 def mark(directory: Path, disk: str = "") -> int:
     """How far a disk has got: the one in this directory, or another node's, as far as this one knows."""
     key = f"watermark/{disk}" if disk else "watermark"
-    return row(directory / "registers.db", f"SELECT coalesce(max(value), 0) FROM node WHERE key = '{key}'")
+    return query_number(directory / "registers.db", f"SELECT coalesce(max(value), 0) FROM node WHERE key = '{key}'")
 
 
 def wait_until_outdated(copy: Path, disk: str, observer: Path) -> None:
@@ -81,7 +80,7 @@ def test_an_acknowledged_write_outlives_an_old_copy_of_a_replica_that_had_accept
         wait_for_health_text(nodes, "n2", "waits for n1")
         assert nodes.get("n3", "p").status == 503, "nobody is there who has seen the last write"
         nodes.start("n1")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert [nodes.get(node, "p").body for node in nodes.names] == [b"new"] * 3
         assert disk_generation(nodes, "n2") == 2
         assert list(nodes.disk("n2").glob("registers.db.old-copy-*")), "what was put back is kept"
@@ -111,13 +110,13 @@ def test_an_old_copy_is_recognised_though_it_lacks_only_the_last_write_before_a_
             nodes.start("n3")
             nodes.start("n2")
             assert list(nodes.disk("n2").glob("registers.db.old-copy-*")), coordinator
-            back(nodes, "n2")
+            wait_until_caught_up(nodes, "n2")
             assert nodes.get("n2", "p").body == coordinator.encode()
 
 
 def test_an_old_copy_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
     """So it is after a kill between setting aside two old copies, and if one disk was replaced and one put back."""
-    with running(TwoDisks(tmp_path, 3)) as nodes:
+    with running(Nodes(tmp_path, 3, disk_names=("a", "b"))) as nodes:
         paths = [f"p/{number}" for number in range(16)]
         for path in paths:
             assert nodes.put("n1", path, b"old").status == 201
@@ -130,7 +129,7 @@ def test_an_old_copy_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
         shutil.copytree(copy / "b", nodes.disk("n2") / "b")
         nodes.start("n2")
         assert list((nodes.disk("n2") / "b").glob("registers.db.old-copy-*")), "it is set aside"
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert [disk_generation(nodes, "n2", disk) for disk in ("a", "b")] == [2, 2]
         nodes.kill("n1")
         assert {nodes.get("n3", path).body for path in paths} == {b"new"}

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from integration.storage.test_disk_lost import back
 from integration.support.cluster import Nodes, running, wait_until
+from integration.support.disks import wait_until_caught_up
 
 pytestmark = pytest.mark.deep
 BODIES = {f"kept/{number}": bytes([number]) * (10 if number % 3 else 100_000) for number in range(6)}
@@ -51,7 +51,7 @@ def test_a_cluster_in_memory_keeps_everything_while_its_nodes_are_killed_in_turn
         for node in nodes.names:
             nodes.kill(node)
             nodes.start(node)
-            back(nodes, node)
+            wait_until_caught_up(nodes, node)
             assert "caught up after a lost disk" in nodes.log(node)
         assert nodes.get_all("n2") == BODIES
         assert not list(tmp_path.glob("disks/*/slots")), "bodies are in memory, too"
@@ -97,13 +97,13 @@ def test_a_node_changes_its_engine_on_an_empty_disk_and_recovers_from_files_remo
         assert "holds data of the engine sqlite, but storage.engine is files" in nodes.refusal("n2")
         shutil.rmtree(nodes.disk("n2"))
         nodes.start("n2")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         record = nodes.disk("n2") / "files/records/registers/kept/1.rec"
         wait_until(record.exists)
         nodes.stop("n2")
         record.unlink()
         nodes.start("n2")
-        back(nodes, "n2")
+        wait_until_caught_up(nodes, "n2")
         assert (nodes.disk("n2") / "files.damaged").is_dir()
         wait_until(record.exists)
         nodes.kill("n1")

@@ -26,7 +26,7 @@ class Ended:
 
 
 def amberio(port: int, *arguments: object, key: str = "AKIAROOT", secret: str | None = None) -> Ended:
-    """Run a command with a key; the default secret is that of `ClosedNodes`."""
+    """Run a command with a key; the default secret is that of `presets.account_key`."""
     environment = {
         "AMBERIO_ENDPOINT": f"http://127.0.0.1:{port}",
         "AWS_ACCESS_KEY_ID": key,

@@ -5,7 +5,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from integration.support.encrypting import EncryptingNodes
+from integration.support import presets
+from integration.support.cluster import Nodes
 
 BUCKET, LOGS = "managed", "managed-logs"
 ARN = f"arn:aws:s3:::{BUCKET}"
@@ -122,9 +123,9 @@ PROPERTIES = (
 )
 
 
-def node_with_targets(root: Path) -> EncryptingNodes:
+def node_with_targets(root: Path) -> Nodes:
     """One node with the targets that the properties name. Nothing is sent to `offsite`."""
     offsite = {"kind": "s3", "url": "https://127.0.0.1:9", "access_key_id": "key", "secret_access_key": "secret"}
     targets = [{"name": "journal", "kind": "file", "path": str(root / "events")}, {"name": "offsite", **offsite}]
     rules = {"targets": [target | {"accounts": ["*"]} for target in targets]}
-    return EncryptingNodes(root, 1, s3={"rules": rules})
+    return Nodes(root, 1, preset=presets.ENCRYPTING, s3={"rules": rules})

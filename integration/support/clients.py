@@ -28,8 +28,9 @@ import boto3.session
 import botocore.config
 import pytest
 
-from integration.support.cluster import running
-from integration.support.s3_cluster import KEYS, S3Nodes, cluster
+from integration.support import presets
+from integration.support.cluster import Nodes, running
+from integration.support.presets import KEYS
 from integration.support.tripwire import Tripwire
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -72,7 +73,7 @@ SIZES = {"compact": COMPACT, "full": FULL}[os.environ.get("CLIENT_JOBS", "compac
 class Place:
     """A cluster, and whether one of its nodes is killed in the middle of each job."""
 
-    nodes: S3Nodes
+    nodes: Nodes
     kills: bool
     dead: list[str] = field(default_factory=list)
     spared: list[str] = field(default_factory=list)
@@ -165,8 +166,7 @@ on_three_nodes = pytest.mark.parametrize("started", ["three-one-killed"], indire
 def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     count, kills = PLACES[request.param]
     root = tmp_path_factory.mktemp(request.param)
-    with running(cluster(root, count)) as nodes:
-        assert isinstance(nodes, S3Nodes)
+    with running(Nodes(root, count, preset=presets.S3)) as nodes:
         yield Place(nodes, kills)
     subprocess.run(["rm", "-rf", str(root / "disks")], check=True)  # pytest keeps the files of three runs
 
@@ -390,3 +390,33 @@ def large_there_and_back(client: str, place: Place, bucket: str, room: Path) -> 
     ):
         found = library(f"{client}.reads", url=url, spans=pieces, **named)
     assert found == md5s_of(room / "up", pieces)
+
+
+def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
+    """Run a job of integration/clients/jobs, given as `<engine>.<function>`, in a process that has the engines.
+
+    Arguments and result are JSON. The process has its own empty working directory, so processes share data only through
+    the bucket.
+    """
+    name, function = job.split(".")
+    python = installed(environment) / environment / "bin/python"
+    script = ROOT / "integration/clients/jobs" / f"{name}_jobs.py"
+    with tempfile.TemporaryDirectory() as home:
+        output = run(python, script, function, json.dumps(arguments), env={"HOME": home}, cwd=Path(home))
+    return json.loads(output.splitlines()[-1])
+
+
+def rclone_environment(url: str) -> dict[str, str]:
+    """The settings of a remote `s3:` at that URL; rclone can read them all from the environment."""
+    return {
+        "RCLONE_CONFIG": "/dev/null",
+        "RCLONE_CONFIG_S3_TYPE": "s3",
+        "RCLONE_CONFIG_S3_PROVIDER": "Other",
+        "RCLONE_CONFIG_S3_ENDPOINT": url,
+        "RCLONE_CONFIG_S3_REGION": "us-east-1",
+        "RCLONE_CONFIG_S3_ACCESS_KEY_ID": KEY_ID,
+        "RCLONE_CONFIG_S3_SECRET_ACCESS_KEY": KEYS[KEY_ID],
+        "RCLONE_NO_UNICODE_NORMALIZATION": "true",  # else it treats two spellings of é as one name
+        "RCLONE_S3_UPLOAD_CUTOFF": "8M",
+        "RCLONE_S3_CHUNK_SIZE": "8M",
+    }

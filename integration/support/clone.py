@@ -1,10 +1,10 @@
-"""Runs the commands of the documents in a directory that looks like a clone, and keeps what they write."""
+"""The repository's documents, and a directory in which their commands run as in a fresh clone."""
 
 import subprocess
 import sys
 from pathlib import Path
 
-from integration.project.test_documents import ROOT
+from integration.support.packages import ROOT
 
 
 class Clone:
@@ -20,3 +20,13 @@ class Clone:
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
         """Run a command line."""
         return subprocess.run(command, shell=True, cwd=self.place, capture_output=True, text=True, check=False)
+
+
+OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
+DOCUMENTS = sorted(
+    file
+    for place in ROOT.iterdir()
+    if place.name not in OF_OTHERS
+    for file in (place.rglob("*.md") if place.is_dir() else (place,))
+    if file.suffix == ".md"
+)

@@ -1,14 +1,10 @@
-"""Clusters with master keys, and the arguments with which boto3 asks for each kind of encryption."""
+"""The arguments with which boto3 asks for each kind of encryption."""
 
 import base64
 import hashlib
 import random
-from dataclasses import dataclass, field
 from typing import Any
 
-from integration.support.s3_cluster import S3Nodes
-
-MASTER_SECRET = "the secret of the key named payroll"
 CUSTOMER_KEY = b"a customer's key of 32 bytes ..."
 CUSTOMER = {
     "SSECustomerAlgorithm": "AES256",
@@ -25,17 +21,6 @@ WRITING: dict[str, dict[str, Any]] = {
 READING = {mode: CUSTOMER if mode == "sse-c" else {} for mode in WRITING}
 COPYING = {mode: {f"CopySource{name}": value for name, value in READING[mode].items()} for mode in WRITING}
 ENCRYPTED = tuple(WRITING)[1:]
-
-
-@dataclass
-class EncryptingNodes(S3Nodes):
-    """A cluster with the key `payroll`, which takes small parts and SSE-C without TLS. `more` replaces sections."""
-
-    more: dict[str, Any] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        self.s3 = {"customer_keys_without_tls": True, "part_bytes_min": 1, **(self.s3 or {})}
-        return super().sections() | {"encryption": {"keys": [{"name": "payroll", "secret": MASTER_SECRET}]}} | self.more
 
 
 def content(size_bytes: int) -> bytes:

@@ -6,7 +6,7 @@ import socket
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # tests fork only to start programs
@@ -16,7 +16,9 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from impl.api.grpc.schema import PROTO
-from integration.support.s3_cluster import KEYS, S3Nodes
+from integration.support import presets
+from integration.support.cluster import Nodes
+from integration.support.presets import KEYS, Preset
 
 with pytest.MonkeyPatch.context() as patch:
     patch.syspath_prepend(PROTO.parent)
@@ -79,21 +81,14 @@ def from_address(source_ip: str, port: int) -> Iterator[int]:
 
 
 @dataclass
-class GrpcNodes(S3Nodes):
-    """A cluster that serves gRPC on the port of S3. `more` are further sections."""
+class GrpcNodes(Nodes):
+    """A cluster that serves gRPC on the port of S3."""
 
-    s3: Mapping[str, object] | None = field(default_factory=lambda: {"simple_keys": True})
-    more: Mapping[str, object] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        return {**super().sections(), "grpc": {"enabled": True}, **self.more}
+    preset: Preset = presets.GRPC
 
     def grpc(self, node: str = "n1", metadata: Mapping[str, str] | None = None) -> Client:
         """A client on a connection of its own; Alice's, unless there is other metadata."""
         return Client(channel_to(self.ports[node]), credentials("AKIAALICE") if metadata is None else metadata)
-
-    def scrape(self, node: str = "n1") -> bytes:
-        return self.ask(node, "GET", "/_metrics").body
 
 
 @contextmanager

@@ -1,22 +1,20 @@
 """Real nodes with an operator's key, and boto3 clients of S3, IAM and STS for any caller."""
 
 import itertools
-import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-import botocore.config
 import urllib3
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from impl.access.tests.policies import document
-from integration.support.cluster import Nodes
-from integration.support.s3_cluster import _session
+from integration.support import presets
+from integration.support.cluster import Nodes, boto_client
+from integration.support.presets import OPERATOR, Preset
 
-OPERATOR = ("AKIAOPERATOR", "operator-secret-0123456789")
 _numbers = itertools.count(1)
 
 
@@ -32,15 +30,7 @@ class Caller:
         return Credentials(self.keys["AccessKeyId"], self.keys["SecretAccessKey"], self.keys.get("SessionToken"))
 
     def client(self, service: str, node: str, host: str = "127.0.0.1", **config: Any) -> Any:
-        return _session().client(
-            service,
-            endpoint_url=f"http://{host}:{self.nodes.ports[node]}",
-            aws_access_key_id=self.credentials.access_key,
-            aws_secret_access_key=self.credentials.secret_key,
-            aws_session_token=self.credentials.token,
-            region_name="us-east-1",
-            config=botocore.config.Config(retries={"total_max_attempts": 1}, **config),
-        )
+        return boto_client(service, f"http://{host}:{self.nodes.ports[node]}", self.credentials, **config)
 
     @cached_property
     def iam(self) -> Any:
@@ -93,19 +83,9 @@ class Caller:
 
 @dataclass
 class IamNodes(Nodes):
-    """A cluster whose keys file has one root key. `more` are further sections of the configuration."""
+    """A cluster whose keys file has one root key."""
 
-    more: dict[str, object] = field(default_factory=dict)
-
-    def sections(self) -> dict[str, object]:
-        self.root.mkdir(parents=True, exist_ok=True)
-        file, (key, secret) = self.root / "keys.yaml", OPERATOR
-        if not file.exists():
-            file.touch(0o600)
-            file.write_text(
-                json.dumps({"keys": [{"access_key_id": key, "secret": secret, "name": "ops", "root": True}]})
-            )
-        return {"s3": {"credentials_file": str(file), "simple_keys": True}, **self.more}
+    preset: Preset = presets.IAM
 
     @cached_property
     def operator(self) -> Caller:

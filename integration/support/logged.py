@@ -8,29 +8,31 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from integration.support.administered import Administered
-from integration.support.cluster import wait_until
-from integration.support.s3_cluster import S3Nodes
+from integration.support import presets
+from integration.support.cluster import Nodes, wait_until
+from integration.support.presets import Preset
 
 BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "hot_bytes": 100_000}
 """So that a test of some seconds is shipped, trimmed, compacted and purged."""
 
 
 @dataclass
-class Logged(Administered):
+class Logged(Nodes):
     """The log decides the buckets `logged` and `other`. `settings` are added to `log`, and `wal` is `storage.wal`."""
+
+    preset: Preset = presets.CLOSED
 
     settings: Mapping[str, object] = field(default_factory=dict)
     wal: Mapping[str, object] = field(default_factory=dict)
 
     def sections(self) -> dict[str, object]:
         log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged", "other"], **BRISK}
-        return super().sections() | {"log": log | dict(self.settings), "storage": {"wal": dict(self.wal)}}
+        return {"log": log | dict(self.settings), "storage": {"wal": dict(self.wal)}}
 
     def client(self, node: str = "n1", account: str = "root", **headers: object) -> Any:
         """A boto3 client without retries, which sends `x-amberio-NAME` with each request."""
         key = f"AKIA{account.upper()}"
-        client = S3Nodes.client(self, node, key, f"{key}-secret")  # type: ignore[arg-type]  # it needs only the ports
+        client = super().client(node, key)
 
         def add(request: Any, **_: object) -> None:
             for name, value in headers.items():

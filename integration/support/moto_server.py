@@ -108,3 +108,8 @@ def running() -> Iterator[Moto]:
     finally:
         server.close()
         moto.s3.models.S3_UPLOAD_PART_MIN_SIZE = smallest
+
+
+def in_xml(key: str) -> str:
+    """The key without characters that XML cannot represent, or that moto cannot find. S3 supports them all."""
+    return key.translate(dict.fromkeys((*range(0x09), *range(0x0A, 0x20), 0xFFFE, 0xFFFF), "-"))

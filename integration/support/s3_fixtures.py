@@ -1,13 +1,18 @@
-"""Clusters for the S3 tests: one node, one that sends everything through Tornado, and three; and common fixtures."""
+"""Fixtures for the S3 tests, their callers (owner, another key, anonymous), and checks of S3 errors."""
 
 import itertools
+import json
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
+import botocore
+import botocore.config
+import botocore.exceptions
 import pytest
 
-from integration.support.s3_cluster import S3Nodes
+from integration.support.cluster import Nodes
 
 SHAPES = {"one": (1, ()), "one-tornado": (1, ("--http-server=tornado",)), "three": (3, ())}
 LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
@@ -18,13 +23,13 @@ LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
     scope="module",
     params=[pytest.param("one", marks=pytest.mark.deep), pytest.param("one-tornado", marks=pytest.mark.gate), "three"],
 )
-def nodes(request: pytest.FixtureRequest, shared_cluster: Callable[..., S3Nodes]) -> S3Nodes:
+def nodes(request: pytest.FixtureRequest, shared_cluster: Callable[..., Nodes]) -> Nodes:
     count, options = SHAPES[request.param]
     return shared_cluster(count, *options)
 
 
 @pytest.fixture
-def s3(nodes: S3Nodes) -> Any:
+def s3(nodes: Nodes) -> Any:
     return nodes.client()
 
 
@@ -38,6 +43,50 @@ def bucket(s3: Any) -> str:
     return name
 
 
-def everywhere(nodes: S3Nodes) -> list[Any]:
+def everywhere(nodes: Nodes) -> list[Any]:
     """A client for each node."""
     return [nodes.client(node) for node in nodes.names]
+
+
+@contextmanager
+def refused(code: str, status: int | None = None) -> Iterator[None]:
+    """Check that the body of the `with` statement gets this S3 error."""
+    try:
+        yield
+    except botocore.exceptions.ClientError as error:
+        assert error.response["Error"]["Code"] == code, error.response
+        if status is not None:
+            assert error.response["ResponseMetadata"]["HTTPStatusCode"] == status, error.response
+    else:
+        raise AssertionError(f"no {code}")
+
+
+def who(nodes: Nodes, name: str) -> Any:
+    """A client for one of the callers; each uses a different node, if there are several."""
+    node = nodes.names[("owner", "other", "nobody").index(name) % len(nodes.names)]
+    match name:
+        case "owner":
+            return nodes.client(node)
+        case "other":
+            return nodes.client(node, "AKIABOB")
+    return nodes.client(node, signature_version=botocore.UNSIGNED)
+
+
+def outcome(act: Any, **arguments: Any) -> str:
+    """The error's code, or `ok`."""
+    try:
+        act(**arguments)
+    except botocore.exceptions.ClientError as error:
+        return str(error.response["Error"]["Code"])
+    return "ok"
+
+
+def policy_of(bucket: str, statements: list[dict[str, Any]]) -> str:
+    def resource(after: str) -> str:
+        return f"arn:aws:s3:::{bucket}{after}"
+
+    full = []
+    for statement in statements:
+        after = statement["Resource"]
+        full.append(statement | {"Resource": [resource(one) for one in ([after] if isinstance(after, str) else after)]})
+    return json.dumps({"Version": "2012-10-17", "Statement": full})

@@ -15,15 +15,14 @@ from integration.support.moto_server import Moto
 class TieredNodes(Nodes):
     """A cluster that archives to a moto bucket."""
 
-    url: str = ""
+    endpoint: str = ""
     bucket: str = ""
     archive: Mapping[str, object] = field(default_factory=dict)
-    more: Mapping[str, object] = field(default_factory=dict)
 
     def sections(self) -> dict[str, object]:
         keys = {"access_key_id": "key", "secret_access_key": "secret"}
-        s3 = {"bucket": self.bucket, "endpoint": self.url, "allow_http": True, "credentials": keys}
-        return {"archive": {"archive_type": "s3", "s3": s3, **self.archive}, "s3": {"anonymous": True}, **self.more}
+        s3 = {"bucket": self.bucket, "endpoint": self.endpoint, "allow_http": True, "credentials": keys}
+        return {"archive": {"archive_type": "s3", "s3": s3, **self.archive}, "s3": {"anonymous": True}}
 
     def pending(self, node: str) -> int:
         return int(self.ask(node, "GET", "/_/api/v1/archive").json["pending"])
@@ -32,7 +31,7 @@ class TieredNodes(Nodes):
 def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes:
     bucket = f"archive-{root.name.lower().replace('_', '-')}"[:60]
     moto.client.create_bucket(Bucket=bucket)
-    return TieredNodes(root, count, url=moto.url, bucket=bucket, archive=archive)
+    return TieredNodes(root, count, endpoint=moto.url, bucket=bucket, archive=archive)
 
 
 def in_archive(moto: Moto, nodes: TieredNodes, path: str) -> Any:

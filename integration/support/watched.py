@@ -1,6 +1,5 @@
 """A cluster with everything that has metrics, whose maintenance runs often, and a workload that touches most of it."""
 
-import json
 import os
 import time
 from collections.abc import Callable
@@ -10,16 +9,21 @@ from pathlib import Path
 from impl.access.auth.verifier import SAMPLE_EVERY
 from impl.metrics import Family
 from impl.tests.moved import moved
+from integration.support import presets
 from integration.support.grpc_client import TIMEOUT_S, GrpcNodes, credentials
-from integration.support.s3_cluster import KEYS
+from integration.support.presets import KEYS, Preset
 
 PART_BYTES = 100_000
 ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": "root-token-0123456789", "root": True}
+_PRESET = Preset((*presets.GRPC.keys, ROOT_KEY), presets.GRPC.sections)
 
 
 @dataclass
 class WatchedNodes(GrpcNodes):
     """Nodes with two disks each. They archive all paths except those below `local/`."""
+
+    preset: Preset = _PRESET
+    disk_names: tuple[str, ...] = ("a", "b")
 
     @property
     def archive(self) -> Path:
@@ -37,17 +41,7 @@ class WatchedNodes(GrpcNodes):
         }
         often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
         healing = dict.fromkeys(often, 0.5) | {"parts_grace_s": 3, "scrub_bytes_per_s": 4 * PART_BYTES}
-        sections, keys = super().sections(), self.root / "keys-with-root.yaml"
-        if not keys.exists():
-            keys.touch(0o600)
-            keys.write_text(
-                json.dumps({"keys": [*json.loads((self.root / "keys.yaml").read_bytes())["keys"], ROOT_KEY]})
-            )
-        sections["s3"]["credentials_file"] = str(keys)
-        return {**sections, "archive": archive, "healing": healing}
-
-    def node_disks(self, node: str) -> list[dict[str, object]]:
-        return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
+        return {"archive": archive, "healing": healing}
 
     def work(self) -> None:
         """A few requests by S3 and gRPC, of which one fails."""
@@ -61,7 +55,7 @@ class WatchedNodes(GrpcNodes):
         """Before the start: make lifecycle passes frequent, and the cluster a target of its own replication."""
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"], "accounts": ["*"]}
         target = {"name": "self", "kind": "s3", "url": f"http://127.0.0.1:{self.ports['n2']}", "allow_http": True}
-        self.s3 = {**(self.s3 or {}), "rules": {"lifecycle_every_s": 1, "targets": [target | key]}}
+        self.s3 = {"rules": {"lifecycle_every_s": 1, "targets": [target | key]}}
 
     def set_rules(self) -> None:
         """Replicate the bucket `source` to `replicas`, where objects expire at once."""
@@ -112,7 +106,7 @@ class WatchedNodes(GrpcNodes):
             assert time.monotonic() < end_s, f"still 0: {sorted(still)}"
             by()
             time.sleep(0.2)
-            still = still.difference(*(moved(self.scrape(node)) for node in self._processes))
+            still = still.difference(*(moved(self.scrape(node)) for node in self.processes))
 
 
 def watched(root: Path) -> WatchedNodes:

@@ -28,7 +28,7 @@ from impl.protocol.garbage import needs_no_tombstone
 from impl.protocol.messages import Read, State
 
 HEAL_CONCURRENCY: Final = 8
-"""More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""
+"""More at once would hardly heal faster, and would slow down clients (ci/bench/healing.py)."""
 PATHS_MAX: Final = 2000
 """How many paths, with their ballots, to ask for at a time."""
 

@@ -1,6 +1,6 @@
 """Jobs for the clients of the catalog and of Delta Sharing. None is given a key for S3, except deltalake.
 
-The keys are those of `ClosedNodes`; alice owns the warehouse `lake`.
+The keys are those of `Nodes`; alice owns the warehouse `lake`.
 """
 
 import json

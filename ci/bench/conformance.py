@@ -3,30 +3,25 @@
 import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
 import msgspec
 
 from checker.report.summary import result
 from checker.verdict import Verdict
-from ci.bench import cluster
+from integration.support import presets
+from integration.support.cluster import Nodes, temporary
 
-ACCESS_KEY, SECRET = "AKIABENCHMARK", "benchmark-secret"
+ACCESS_KEY, SECRET = "AKIAALICE", presets.KEYS["AKIAALICE"]
 
 
 def main() -> None:
     """Print seconds by the clock, and seconds of CPU of the command and of the store."""
-    with tempfile.TemporaryDirectory() as directory:
-        keys = Path(directory) / "keys.yaml"
-        keys.write_text(f"keys: [{{access_key_id: {ACCESS_KEY}, secret: {SECRET}}}]\n")
-        keys.chmod(0o600)
-        with cluster.amberio(1, Path(directory), more=f's3: {{credentials_file: "{keys}"}}\n') as store:
-            _measure(store, directory)
+    with temporary(1, preset=presets.S3) as nodes:
+        _measure(nodes, str(nodes.root))
 
 
-def _measure(store: cluster.Target, runs: str) -> None:
-    options = ["--endpoint", store.base.partition("/_/")[0], "--keys", f"{ACCESS_KEY}:{SECRET}", "--runs", runs]
+def _measure(store: Nodes, runs: str) -> None:
+    options = ["--endpoint", store.url(), "--keys", f"{ACCESS_KEY}:{SECRET}", "--runs", runs]
     before, store_s = os.times(), store.cpu_s()
     done = subprocess.run([sys.executable, "-m", "tracegen", "s3", "--json", *options], stdout=subprocess.PIPE)
     after, certificate = os.times(), msgspec.json.decode(done.stdout, type=Verdict)

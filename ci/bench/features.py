@@ -1,0 +1,123 @@
+"""What single features cost in CPU time and memory: tracing, encryption, spans, gRPC, and very large objects."""
+
+import itertools
+import os
+import statistics
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
+from http.client import HTTPConnection
+from pathlib import Path
+
+from ci.bench import stores
+from ci.bench.load import Load, send_once
+from ci.bench.server import KIB, MIB, keys, measure
+from integration.support import presets
+from integration.support.cluster import Nodes, blob, temporary
+from integration.support.grpc_client import Client, channel_to
+
+TRACING_PAIRS = 10
+SECONDS = 2
+REQUESTS = {4 * KIB: 500, 32 * MIB: 2}
+"""How many requests a round of `encryption` has, by the size of the object in bytes."""
+ROUNDS = 3
+MODES = {"plain": {}, "encrypted": {"x-amz-server-side-encryption": "AES256"}}
+PAIRS = 1000
+BODY = bytes(4 * KIB)
+STREAM_MIB = 512
+NO_COLLECTOR = "http://127.0.0.1:1"
+"""Spans are created and encoded, and then dropped."""
+
+
+def tracing() -> None:
+    """PUT 4 KiB on three nodes, traced and untraced in alternating runs: the ratios of throughput and of CPU time."""
+    load = Load("PUT", keys("traced", 200), 4 * KIB)
+    with (
+        tempfile.TemporaryDirectory() as home,
+        stores.amberio(Path(home) / "on", 3, trace=True) as traced,
+        stores.amberio(Path(home) / "off", 3) as plain,
+    ):
+        for target in (traced, plain):
+            send_once(target.host, load)
+        pairs = [(measure(traced, load, SECONDS), measure(plain, load, SECONDS)) for _ in range(TRACING_PAIRS)]
+    for what, ratios in (
+        ("throughput", [on.measured.per_s / off.measured.per_s for on, off in pairs]),
+        ("CPU a request", [on.cpu_us / off.cpu_us for on, off in pairs]),
+    ):
+        print(f"{what}: median {statistics.median(ratios):.2f}, from {min(ratios):.2f} to {max(ratios):.2f}")
+
+
+def encryption() -> None:
+    """The CPU time of a PUT and a GET on one node, without encryption and with SSE-S3, in alternating rounds."""
+    spent_ms: dict[tuple[int, str, str], float] = defaultdict(float)
+    with temporary(1, preset=presets.ANONYMOUS_S3) as nodes:
+        connection = _with_bucket(nodes)
+        for size_bytes, _, mode, method in itertools.product(REQUESTS, range(ROUNDS), MODES, ("PUT", "GET")):
+            before_s, count = nodes.cpu_s(), REQUESTS[size_bytes]
+            for number in range(count):
+                body, headers = (os.urandom(size_bytes), MODES[mode]) if method == "PUT" else (None, {})
+                _send(connection, method, f"bench/{mode}/{number}", body, **headers)
+            spent_ms[size_bytes, method, mode] += (nodes.cpu_s() - before_s) * 1000 / count / ROUNDS
+    for size_bytes, method in itertools.product(REQUESTS, ("PUT", "GET")):
+        plain, encrypted = (spent_ms[size_bytes, method, mode] for mode in MODES)
+        print(f"{method} {size_bytes:>10,} bytes: {plain:7.2f} ms, SSE {encrypted:7.2f} ms ({encrypted / plain:.2f} x)")
+
+
+def grpc_and_spans() -> None:
+    """One node's CPU time for a PUT and a GET of 4 KiB by S3, with spans, and by gRPC; and its memory for a stream."""
+    preset = presets.ANONYMOUS_S3.plus(grpc={"enabled": True})
+    for ratio in (0, 0.01, 1):
+        spans = {"endpoint": NO_COLLECTOR, "sample_ratio": ratio} if ratio else None
+        with temporary(1, preset=preset.plus(opentelemetry=spans)) as nodes:
+            _print_cost(f"S3, {ratio:.0%} spans", nodes, partial(_put_and_get, _with_bucket(nodes)))
+    with temporary(1, preset=preset) as nodes:
+        client = Client(channel_to(nodes.ports["n1"]), {})
+        client.call("CreateBucket", bucket={"name": "bench"})
+        _print_cost("gRPC", nodes, lambda at: (client.call("PutObject", at, data=BODY), client.call("GetObject", at)))
+        before_s, before_mib = nodes.cpu_s(), nodes.peak_mib()
+        client.upload("bench/large", [bytes(MIB)] * STREAM_MIB, size=STREAM_MIB * MIB).result()
+        assert sum(len(each.data) for each in client.call("GetObjectStream", "bench/large")) == STREAM_MIB * MIB
+        peak = f"peak memory from {before_mib} to {nodes.peak_mib()} MiB"
+        print(f"gRPC, {STREAM_MIB} MiB up and down: {nodes.cpu_s() - before_s:.1f} CPU-s, {peak}")
+
+
+def memory() -> None:
+    """The peak memory of three nodes while an object of 1 GiB is written and read."""
+    size_bytes, pieces = 1024 * MIB, itertools.repeat(bytes(range(256)) * 4096, 1024)
+    with temporary(3) as nodes:
+        print(f"before: peak {nodes.peak_mib()} MiB")
+        for method in ("PUT", "GET"):
+            began_s = time.monotonic()
+            if method == "PUT":
+                assert nodes.ask("n1", "PUT", blob("gib"), pieces, {"Content-Length": str(size_bytes)}).status == 201
+            else:
+                assert nodes.measure("n1", blob("gib"), 120) == size_bytes
+            mb_per_s = size_bytes / (time.monotonic() - began_s) / 1e6
+            print(f"{method} 1 GiB: {mb_per_s:,.0f} MB/s, peak {nodes.peak_mib()} MiB a node")
+
+
+def _with_bucket(nodes: Nodes) -> HTTPConnection:
+    connection = HTTPConnection(nodes.address(), timeout=120)
+    _send(connection, "PUT", "bench")
+    return connection
+
+
+def _send(connection: HTTPConnection, method: str, path: str, body: bytes | None = None, **headers: str) -> bytes:
+    connection.request(method, f"/{path}", body, headers)
+    response = connection.getresponse()
+    assert response.status == 200, response.read()
+    return response.read()
+
+
+def _put_and_get(connection: HTTPConnection, path: str) -> None:
+    _send(connection, "PUT", path, BODY)
+    assert _send(connection, "GET", path) == BODY
+
+
+def _print_cost(name: str, nodes: Nodes, put_and_get: Callable[[str], object]) -> None:
+    before_s = nodes.cpu_s()
+    for number in range(PAIRS):
+        put_and_get(f"bench/{number}")
+    print(f"{name}: {(nodes.cpu_s() - before_s) / PAIRS * 1000:.2f} ms of CPU for a PUT and a GET")

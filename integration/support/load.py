@@ -1,0 +1,105 @@
+"""Background clients that notice any wrong or missing response, and a load balancer for them."""
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from itertools import count
+from threading import Event
+
+import urllib3
+
+from integration.support.cluster import HEALTH, Nodes, blob
+
+
+@contextmanager
+def under_load(nodes: Nodes, at: Sequence[str], think_s: float = 0.1) -> Iterator[list[float]]:
+    """Write at the first node and read at the last; none may fail or be stale. Yields the seconds of each pair."""
+    is_over, took_s = Event(), list[float]()
+
+    def work() -> None:
+        for number in count():
+            path, body, began_s = f"load/{number % 8}", b"%4096d" % number, time.monotonic()
+            written = nodes.put(at[0], path, body)
+            assert written.status in (200, 201), written
+            assert nodes.get(at[-1], path).body == body
+            took_s.append(time.monotonic() - began_s)
+            if is_over.wait(think_s):
+                return
+
+    with ThreadPoolExecutor(1) as threads:
+        working = threads.submit(work)
+        try:
+            yield took_s
+        finally:
+            is_over.set()
+        working.result()
+
+
+BODY = b"x" * 2000
+
+
+class LoadBalancer:
+    """Checks the health of each node, over and over."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self.healthy = frozenset(nodes.names)
+
+    def check(self) -> None:
+        self.healthy = frozenset(node for node in self._nodes.names if self._is_healthy(node))
+
+    def _is_healthy(self, node: str) -> bool:
+        try:
+            return self._nodes.ask(node, "GET", HEALTH).status == 200
+        except OSError:
+            return False
+
+
+class Client:
+    """Writes and reads back; never retries a request."""
+
+    def __init__(self, nodes: Nodes, balancer: LoadBalancer, name: int) -> None:
+        self._nodes = nodes
+        self._balancer = balancer
+        self._name = name
+        self._pool = urllib3.PoolManager(retries=False, timeout=30)
+        self.rounds = 0
+        self.failures: list[str] = []
+
+    def write_and_read(self) -> None:
+        path = f"load/{self._name}/{self.rounds}"
+        self._ask("PUT", path, 201)
+        self._ask("GET", path, 200)
+        self.rounds += 1
+
+    def _ask(self, method: str, path: str, expected: int) -> None:
+        choice = sorted(self._balancer.healthy)
+        node = choice[(self._name + self.rounds) % len(choice)]
+        url = f"http://127.0.0.1:{self._nodes.ports[node]}{blob(path)}"
+        try:
+            response = self._pool.request(method, url, body=BODY if method == "PUT" else None)
+        except urllib3.exceptions.HTTPError as error:
+            self.failures.append(f"{method} {path} at {node}: {error!r}")
+            return
+        if response.status != expected:
+            self.failures.append(f"{method} {path} at {node}: {response.status} {response.data[:300]!r}")
+
+
+@contextmanager
+def repeating(*steps: object) -> Iterator[None]:
+    """Repeat each step in a thread of its own."""
+    over = threading.Event()
+
+    def repeat(step: object) -> None:
+        while not over.is_set():
+            step()  # type: ignore[operator]
+
+    with ExitStack() as stack:
+        for step in steps:
+            thread = threading.Thread(target=repeat, args=(step,))
+            thread.start()
+            stack.callback(thread.join)
+        stack.callback(over.set)
+        yield

@@ -1,0 +1,39 @@
+"""A request for every operation of every API, for tests that must cover all of them."""
+
+import re
+from collections.abc import Iterator
+from unittest.mock import MagicMock
+
+import msgspec
+
+from impl.api.s3.api import PATTERN
+from impl.api.s3.operations import OPERATIONS
+from impl.config.apis import ConsoleSettings
+from impl.server.main import node_environment
+from impl.server.server import Server
+from impl.server.tests.rig import SETTINGS
+
+BUCKET = "photos"
+KEY = "private/cat.jpg"
+CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
+
+
+def served() -> Iterator[tuple[str, str]]:
+    """A method and a URL for each operation of each API."""
+    settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
+    for route in Server(MagicMock(settings=settings), MagicMock(node=node_environment()), MagicMock()).routes:
+        if route.pattern != PATTERN and not route.pattern.startswith("(?:/_)?/"):  # see integration/lakehouse
+            below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
+            yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)
+    yield from s3_served()
+
+
+def s3_served() -> Iterator[tuple[str, str]]:
+    """The same for each operation of S3."""
+    paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
+    for method, about, sub_resource in dict.fromkeys(row.place for row in OPERATIONS):
+        yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")
+
+
+def routing_headers(target: str) -> dict[str, str]:
+    return {"x-amz-account-id": "alice"} if target == CONTROL else {}

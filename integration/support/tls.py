@@ -1,0 +1,117 @@
+"""Certificates, and a node that serves clients over TLS."""
+
+import ipaddress
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.credentials import Credentials
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+from integration.support import presets
+from integration.support.cluster import Nodes, boto_client, running
+from integration.support.presets import KEYS, Preset
+
+CLIENTS_MAX = 40
+LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
+OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
+
+
+@dataclass
+class TlsNodes(Nodes):
+    """One node, with TLS on a second port; `files` are its certificate and key."""
+
+    preset: Preset = presets.S3
+
+    listeners: tuple[str, ...] = ("tls",)
+    files: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def tls_port(self) -> int:
+        return self.listener_ports["n1", "tls"]
+
+    def sections(self) -> dict[str, object]:
+        return {"tls": self.files}
+
+    def by_tls(self, verify: str) -> Any:
+        """A boto3 client that trusts the certificates in `verify`."""
+        url, keys = f"https://127.0.0.1:{self.tls_port}", Credentials("AKIAALICE", KEYS["AKIAALICE"])
+        return boto_client("s3", url, keys, verify, s3={"addressing_style": "path"}, signature_version="s3v4")
+
+
+def certificate(directory: Path, name: str, password: bytes | None = None) -> dict[str, str]:
+    """Make a self-signed certificate for 127.0.0.1 and its key, as files."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    now = datetime.now(UTC)
+    made = (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(subject)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - timedelta(hours=1))
+        .not_valid_after(now + timedelta(hours=1))
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), False)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
+        .sign(key, hashes.SHA256())
+    )
+    files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
+    files["certificate_file"].write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    encryption = serialization.BestAvailableEncryption(password) if password else serialization.NoEncryption()
+    files["key_file"].write_bytes(
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
+    )
+    files["key_file"].chmod(0o600)
+    return {kind: str(file) for kind, file in files.items()}
+
+
+@pytest.fixture(scope="module", params=OPTIONS)
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsNodes]:
+    directory = tmp_path_factory.mktemp(request.param)
+    files = certificate(directory, "own")
+    with running(TlsNodes(directory, 1, options=OPTIONS[request.param], files=files, limits=LIMITS)) as started:
+        started.client().create_bucket(Bucket="bucket")
+        yield started
+
+
+def signed(directory: Path, name: str, issuer: tuple[x509.Name, ec.EllipticCurvePrivateKey] | None) -> dict[str, Path]:
+    """Make a certificate and its key, as files, signed by `issuer`; without one, it is self-signed."""
+    key, subject, now = ec.generate_private_key(ec.SECP256R1()), _named(name), datetime.now(UTC)
+    issued_by, signed_with = issuer or (subject, key)
+    made = (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issued_by)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - timedelta(days=1))
+        .not_valid_after(now + timedelta(days=1))
+        .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
+        .sign(signed_with, hashes.SHA256())
+    )
+    files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
+    files["certificate_file"].write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    files["key_file"].touch(mode=0o600)
+    files["key_file"].write_bytes(
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    )
+    return files
+
+
+def _named(name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+
+
+def of_an_authority(directory: Path, name: str) -> dict[str, Path]:
+    """The three files for `peer_tls`, from a new authority."""
+    authority = signed(directory, f"{name}-ca", None)
+    key = serialization.load_pem_private_key(authority["key_file"].read_bytes(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    return {**signed(directory, name, (_named(f"{name}-ca"), key)), "ca_file": authority["certificate_file"]}
