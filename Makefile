@@ -49,7 +49,7 @@ atheris: .venv/.ready
 fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
 	nice -n 15 $(BIN)/python -m ci.fuzz
 
-model: .venv/.ready  ## check every bounded model, the long ones too, and refute every broken twin (an hour or more)
+model: .venv/.ready  ## check every bounded model, the long ones too, and refute every spec mutant (an hour or more)
 	$(BIN)/pytest --numprocesses $(JOBS) -vv spec/tests
 
 mutants: .venv/.ready  ## show that the checker catches every deliberate bug, without false positives

@@ -54,7 +54,7 @@ class RunFile(msgspec.Struct, frozen=True):
 
 
 def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
-    """The manifest that the user has given, or that the run names, or the only one in ./spec. Raises CannotCheck.
+    """The manifest that the user has given, or that the run names, or the default in ./spec. Raises CannotCheck.
 
     Amberio's own are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a file of the
     same name, a run means Amberio's, and the user means that file.
@@ -67,21 +67,17 @@ def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
         return spec_file(given) if is_installed else given
     recorded = RunFile.read(run_dir).manifest
     named = Path(recorded or manifests.find())
-    for known in _manifests_in(specs()) if recorded else ():
+    for known in manifests.in_folder(specs()) if recorded else ():
         if named in (known, "spec" / known.relative_to(specs())):
             return named if named.absolute() == known else known
     is_in_run = Path("spec").absolute().is_relative_to(run_dir.resolve())
-    for known in () if is_in_run else _manifests_in(Path("spec")):
+    for known in () if is_in_run else manifests.in_folder(Path("spec")):
         if known.absolute() == named.absolute():
             return known
     raise CannotCheck(
         f"{run_dir}: its manifest {named} is neither Amberio's nor in ./spec outside the run. A manifest can run code: "
         "name one that you trust with --manifest"
     )
-
-
-def _manifests_in(folder: Path) -> list[Path]:
-    return [*folder.glob("*.toml"), *folder.glob("*/manifest.toml")]
 
 
 def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """The values that all parts of the server share: ballots, heads, registers, parts, slots, paths.
 
 They are immutable, comparable, and encodable with msgspec. No rules of the protocol (`impl/protocol`), no I/O. The
-terms are those of `spec/tla/Register.tla`.
+terms are those of `spec/register/Register.tla`.
 """
 
 import posixpath

@@ -31,7 +31,7 @@ def conditions_command(
     runs: Annotated[list[Path], typer.Argument(help="Run directories: traces/*.ndjson in each.")],
     manifest: Annotated[
         Path | None,
-        typer.Option("--manifest", help="What to judge by.", show_default="the first run's, or spec/*.toml"),
+        typer.Option("--manifest", help="What to judge by.", show_default="the first run's, or that in ./spec"),
     ] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 900.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,

@@ -27,8 +27,8 @@ EXIT_CODES: Final = {
     ),
     "new-spec": ExitCodes("the files are written", "", "the spec cannot be read or run, or the folder is not empty"),
     "model": ExitCodes(
-        "every model holds, and every twin is refuted",
-        "a model or a twin is wrong: the output names it",
+        "every model holds, and every spec mutant is refuted",
+        "a model or a spec mutant is wrong: the output names it",
         "could not check",
     ),
     "weaken": ExitCodes(

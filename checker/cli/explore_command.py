@@ -20,7 +20,8 @@ from checker.trace import manifest as manifests
 def explore_command(
     run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or spec/*.toml")
+        Path | None,
+        typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or that in ./spec"),
     ] = None,
     states: Annotated[int, typer.Option(min=1, help="Roughly how many distinct states in all.")] = 100_000,
     ends: Annotated[int, typer.Option(min=1, help="The most end states to start from, drawn at random.")] = 20,

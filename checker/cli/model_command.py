@@ -1,4 +1,4 @@
-"""`checker model`: checks a spec's bounded models and twins; prints a table for people or JSON for machines."""
+"""`checker model`: checks a spec's bounded models and spec mutants; prints a table for people or JSON for machines."""
 
 import os
 from collections.abc import Callable, Sequence
@@ -12,17 +12,17 @@ from rich.console import Console
 from checker import resources
 from checker.errors import CannotCheck
 from checker.modelcheck.model import (
-    Model,
+    BoundedModel,
     ModelResult,
-    Report,
     SpecMutant,
     SpecMutantResult,
     Suite,
+    SuiteResult,
     check,
     read_standalone,
     read_suite,
 )
-from checker.modelcheck.results import Recorder
+from checker.modelcheck.results import LongRunRecorder
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from checker.tla import tlc
@@ -40,10 +40,12 @@ def model_command(
         list[Path] | None, typer.Option(help="A folder or jar with modules that MODULE extends; may be repeated.")
     ] = None,
     deep: Annotated[bool, typer.Option("--deep", help="Check the deep models too: minutes.")] = False,
-    spec: Annotated[str, typer.Option(help="Which spec: as in tla/ and twins/.")] = "register",
-    specs: Annotated[Path, typer.Option(help="The directory with tla/ and twins/.", show_default="spec")] = SPECS,
+    spec: Annotated[str, typer.Option(help="Which spec: the name of its folder.")] = "register",
+    specs: Annotated[
+        Path, typer.Option(help="The directory with a folder for each spec.", show_default="spec")
+    ] = SPECS,
     only: Annotated[
-        list[str] | None, typer.Option("--only", help="Check only the model or twin of this name (repeatable).")
+        list[str] | None, typer.Option("--only", help="Check only the model or spec mutant of this name (repeatable).")
     ] = None,
     workers: Annotated[int | None, typer.Option(min=1, help="TLC's workers.", show_default="one a core")] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each, in seconds.")] = 900.0,
@@ -53,7 +55,7 @@ def model_command(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
-    """Model-check one module, or every bounded model and broken twin of a spec.
+    """Model-check one module, or every bounded model and spec mutant of a spec.
 
     \b
     Example: checker model Lock.tla --config Lock.cfg
@@ -66,18 +68,18 @@ def model_command(
         if module is not None and record:
             raise CannotCheck(f"--record is for the models of --spec; leave it out to check {module}")
         suite = read_standalone(module, config, library or ()) if module else read_suite(spec, specs)
-        models, twins = _chosen(suite, only, deep)
+        models, mutants = _chosen(suite, only, deep)
         run = partial(
             check,
             tlc.locate(tlc_jar),
             suite,
             models,
-            twins,
+            mutants,
             workers=workers or os.cpu_count() or 1,
             timeout_s=timeout_s,
         )
-        names = [*(f"model {model.name}" for model in models), *(f"twin {twin.name}" for twin in twins)]
-        report = _show(console, names, run, Recorder(specs, spec, suite) if record else None)
+        names = [*(f"model {model.name}" for model in models), *(f"spec mutant {mutant.name}" for mutant in mutants)]
+        report = _show(console, names, run, LongRunRecorder(specs, spec, suite) if record else None)
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None
@@ -88,21 +90,21 @@ def model_command(
     raise typer.Exit(report.exit_code)
 
 
-def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[Model], list[SpecMutant]]:
+def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[BoundedModel], list[SpecMutant]]:
     models = [model for model in suite.models if (model.name in only if only else deep or not model.is_deep)]
-    twins = [twin for twin in suite.twins if not only or twin.name in only]
-    if not models and not twins:
-        names = ", ".join([*(model.name for model in suite.models), *(twin.name for twin in suite.twins)])
-        raise CannotCheck(f"--only {' '.join(only or [])}: there is no such model or twin; there are {names}")
-    return models, twins
+    mutants = [mutant for mutant in suite.mutants if not only or mutant.name in only]
+    if not models and not mutants:
+        names = ", ".join([*(model.name for model in suite.models), *(mutant.name for mutant in suite.mutants)])
+        raise CannotCheck(f"--only {' '.join(only or [])}: there is no such model or spec mutant; there are {names}")
+    return models, mutants
 
 
 def _show(
     console: Console,
     names: Sequence[str],
-    run: Callable[..., Report],
-    recorder: Recorder | None,
-) -> Report:
+    run: Callable[..., SuiteResult],
+    recorder: LongRunRecorder | None,
+) -> SuiteResult:
     """Run the check, and print a line for each result as it comes; `names` has what is checked, in order."""
     width = max(map(len, names))
     console.print(f"{'':{width}}  {'states':>10}  {'seconds':>7}")
@@ -122,23 +124,25 @@ def _line(result: ModelResult | SpecMutantResult, width: int) -> str:
     if isinstance(result, ModelResult):
         name, well = f"model {result.model}", "ok"
     else:
-        name, well = f"twin {result.twin}", f"refuted by {result.breaks} in {result.model}"
-    outcome = "could not check" if result.cannot is not None else "FAULT" if result.fault is not None else well
+        name, well = f"spec mutant {result.mutant}", f"refuted by {result.breaks} in {result.model}"
+    outcome = "could not check" if result.error is not None else "FAILED" if result.problem is not None else well
     return f"{name:{width}}  {result.distinct_states:>10,}  {result.seconds:>7.1f}  {outcome}"
 
 
-def _summarize(console: Console, report: Report, *, is_standalone: bool) -> None:
+def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) -> None:
     for model in report.models:
-        if trouble := model.cannot or model.fault:
+        if trouble := model.error or model.problem:
             about = f" ({model.says})" if model.says else ""
             console.print(f"\nmodel {model.model}{about}: {trouble}", markup=False)
             for state in model.behaviour[-BEHAVIOUR_STATES:]:
                 console.print(state, markup=False)
-    for twin in report.twins:
-        if trouble := twin.cannot or twin.fault:
-            console.print(f"\ntwin {twin.twin}: {trouble}", markup=False)
+    for mutant in report.mutants:
+        if trouble := mutant.error or mutant.problem:
+            console.print(f"\ntwin {mutant.mutant}: {trouble}", markup=False)
     for check_name in report.unbroken:
-        console.print(f"\n{check_name}: no twin breaks it, so that it holds is no evidence: add one", markup=False)
+        console.print(
+            f"\n{check_name}: no spec mutant breaks it, so that it holds is no evidence: add one", markup=False
+        )
     console.print("", *(line for release in report.scope.tlc for line in release.lines()), sep="\n", markup=False)
     if is_standalone and report.exit_code == 0:
         console.print(*report.scope.specs[0].lines(), sep="\n", markup=False)
@@ -146,12 +150,12 @@ def _summarize(console: Console, report: Report, *, is_standalone: bool) -> None
         console.print(f"not checked: deadlock (switched off) in {', '.join(skipped)}", markup=False)
     states = sum(model.distinct_states for model in report.models)
     totals = [f"models: {_passed(report.models)} passed, with {states:,} states"] if report.models else []
-    if report.twins:
-        totals.append(f"twins: {_passed(report.twins)} refuted")
+    if report.mutants:
+        totals.append(f"spec mutants: {_passed(report.mutants)} refuted")
     if report.unbroken:
-        totals.append(f"invariants and properties without a twin: {len(report.unbroken)}")
+        totals.append(f"invariants and properties without a spec mutant: {len(report.unbroken)}")
     console.print(f"\n{'; '.join(totals)}", markup=False)
 
 
 def _passed(results: Sequence[ModelResult | SpecMutantResult]) -> str:
-    return f"{sum(result.fault is None and result.cannot is None for result in results)} of {len(results)}"
+    return f"{sum(result.problem is None and result.error is None for result in results)} of {len(results)}"

@@ -15,7 +15,8 @@ from checker.verify import Options, verify
 def verify_command(
     run: Annotated[Path, typer.Argument(help="The run directory (traces/*.ndjson, run.json), or a log.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or spec/*.toml")
+        Path | None,
+        typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or that in ./spec"),
     ] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")

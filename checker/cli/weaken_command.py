@@ -12,7 +12,7 @@ import typer
 from rich.console import Console
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import Model, find_models
+from checker.modelcheck.model import BoundedModel, find_models, module_folders
 from checker.modelcheck.weaken import (
     MODEL_STATES_MAX,
     Corpus,
@@ -28,6 +28,7 @@ from checker.progress import Progress
 from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo, echo_json
 from checker.tla import tlc
+from checker.tla.libraries import write_modules
 from checker.trace import manifest as manifests
 from checker.trace.manifest import Manifest
 
@@ -36,7 +37,7 @@ def weaken_command(
     runs: Annotated[list[Path], typer.Argument(help="Run directories, with honest traces and corrupted ones.")],
     manifest: Annotated[
         Path | None,
-        typer.Option("--manifest", help="Whose spec to weaken.", show_default="the first run's, or spec/*.toml"),
+        typer.Option("--manifest", help="Whose spec to weaken.", show_default="the first run's, or that in ./spec"),
     ] = None,
     only: Annotated[
         list[str] | None, typer.Option("--only", help="Only weakenings with this text in their name (repeatable).")
@@ -69,7 +70,7 @@ def weaken_command(
             models = _models(spec, model_states)
             judges = Judges(corpora, ModelJudge(tool, models, timeout_s), each, jobs or os.cpu_count() or 1)
             judged = _judge(console, judges, chosen)
-        survivors = read_survivors(spec.path.parent / "twins" / "survivors.toml")
+        survivors = read_survivors(spec.path.parent / "survivors.toml")
         result = report(judged, chosen, survivors, whole=len(chosen) == len(every))
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
@@ -94,11 +95,13 @@ def _judge(console: Console, judges: Judges, chosen: list[Weakening]) -> list[Ju
 
 def _snapshot(manifest: Manifest, folder: Path) -> Manifest:
     """The manifest with a copy of its modules, so that edits during a run of several minutes do not affect it."""
-    shutil.copytree(manifest.modules, folder)
+    write_modules((*manifest.search_path, *module_folders(manifest.modules)), folder)
+    for config in manifest.modules.rglob("*.cfg"):
+        shutil.copy(config, folder)
     return replace(manifest, modules=folder)
 
 
-def _models(spec: Manifest, states_max: int) -> list[Model]:
+def _models(spec: Manifest, states_max: int) -> list[BoundedModel]:
     every = find_models(spec.name, spec.modules) if any(spec.modules.glob("*MC.*.cfg")) else []
     return [model for model in every if (model.states or 0) <= states_max]
 

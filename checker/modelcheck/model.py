@@ -1,21 +1,21 @@
-"""Checks a spec's bounded models, and that its invariants are evidence: each must be broken by a twin of the spec.
+"""Checks a spec's bounded models, and that its invariants are evidence: each must be broken by a spec mutant.
 
-A model is a file `<Spec>MC.<name>.cfg` beside the modules. Its header gives the number of distinct states, so that a
-model that quietly shrinks is a fault, and its module if that is not `<Spec>MC`. A twin is the spec with one line
-changed (spec/twins/<spec>.toml); in the model that the twin names, TLC must refute it by exactly the invariant that it
-names. An invariant that no twin breaks proves nothing, and is reported too.
+A spec is a folder. A model is a file `<Spec>MC.<name>.cfg` anywhere in it, by custom under models/. Its header gives
+the number of distinct states, so that a model cannot quietly shrink, and its module if that is not `<Spec>MC`. Modules
+are looked for in the spec's folder and below it, then in those of the specs beside it. A spec mutant is the spec with
+one line changed (mutants.toml); in the model that it names, TLC must refute it by exactly the invariant that it names.
+An invariant that no spec mutant breaks proves nothing, and is reported too.
 
-A standalone model is any module with a configuration of TLC. It needs neither twins nor a number of states.
+A standalone model is any module with a configuration of TLC. It needs neither spec mutants nor a number of states.
 
-As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in the file of
-twins changes that default for all models of a spec.
+As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in mutants.toml
+changes that default for all models of a spec.
 
 Functions without output: the command is in checker/cli/model_command.py.
 """
 
 import os
 import re
-import shutil
 import tempfile
 import time
 import tomllib
@@ -28,18 +28,18 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.scope import Checks, Scope
 from checker.tla import tlc, tlc_config
-from checker.tla.libraries import COMMUNITY, module_texts
+from checker.tla.libraries import COMMUNITY, module_texts, write_modules
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
 HEAP_MB = 4096
 SMALL_STATES_MAX = 20_000  # a few seconds of TLC
-SHARED = "tla"  # the directory of modules that every spec may use
+MUTANTS_FILE = "mutants.toml"
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
-class Model:
+class BoundedModel:
     """A bounded model. `states` is the number of distinct states that its header promises, or None."""
 
     name: str
@@ -69,9 +69,7 @@ class Model:
     @property
     def directories(self) -> tuple[Path, ...]:
         """Where its modules are looked for, in this order."""
-        if self.is_standalone:
-            return self.module.parent, *self.libraries
-        return self.module.parent, self.module.parent.with_name(SHARED)
+        return self.module.parent, *self.libraries
 
     @property
     def is_deep(self) -> bool:
@@ -96,12 +94,12 @@ class SpecMutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Mutants(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    twin: list[SpecMutant]
+    mutant: list[SpecMutant]
     check_deadlock: bool = True
 
 
 class ModelResult(msgspec.Struct, frozen=True):
-    """The result of one model. `fault` says what is wrong with it, `cannot` why there is no answer; None if neither.
+    """The result of one model. `problem` says what is wrong with it, `error` why there is no answer; None if neither.
 
     `log` has TLC's own messages.
     """
@@ -112,57 +110,70 @@ class ModelResult(msgspec.Struct, frozen=True):
     seconds: float
     cpu_seconds: float = 0.0
     violated: str | None = None
-    fault: str | None = None
-    cannot: str | None = None
+    problem: str | None = None
+    error: str | None = None
     behaviour: list[str] = []
     log: list[str] = []
 
 
 class SpecMutantResult(msgspec.Struct, frozen=True):
-    """The result of one twin; it is refuted if both `fault` and `cannot` are None."""
+    """The result of one spec mutant; it is refuted if both `problem` and `error` are None."""
 
-    twin: str
+    mutant: str
     model: str
     breaks: str
     distinct_states: int
     seconds: float
     cpu_seconds: float = 0.0
-    fault: str | None = None
-    cannot: str | None = None
+    problem: str | None = None
+    error: str | None = None
 
 
 # -- reading ----------------------------------------------------------------------------------------------------------
 
 
-def find_models(spec: str, directory: Path) -> list[Model]:
-    """The bounded models in a spec's directory of modules, quickest first. Raises CannotCheck if there are none."""
+def find_models(spec: str, directory: Path) -> list[BoundedModel]:
+    """The bounded models in a spec's folder, quickest first. Raises CannotCheck if there are none."""
     wanted = spec.replace("_", "").lower() + "mc"
-    configs = [path for path in directory.glob("*MC.*.cfg") if path.name.partition(".")[0].lower() == wanted]
+    configs = [path for path in directory.rglob("*MC.*.cfg") if path.name.partition(".")[0].lower() == wanted]
     if not configs:
         raise CannotCheck(
             f"{directory}: there is no model of the spec {spec!r} here (a file like {spec.title()}MC.x.cfg)"
         )
-    models = [_read_model(path) for path in configs]
+    others = (path.parent for path in sorted(directory.absolute().parent.glob(f"*/{MUTANTS_FILE}")))
+    libraries = tuple(dict.fromkeys(each for spec in (directory.absolute(), *others) for each in module_folders(spec)))
+    models = [_read_model(path, libraries) for path in configs]
     return sorted(models, key=lambda model: (model.is_deep, model.states or 0, model.name))
 
 
-def _read_model(config: Path) -> Model:
+def module_folders(directory: Path) -> list[Path]:
+    """The folders in and below a directory that have modules."""
+    return sorted({path.parent for path in directory.rglob("*.tla")})
+
+
+def _find_module(name: str, folders: Sequence[Path]) -> Path:
+    files = [folder / f"{name}.tla" for folder in folders]
+    return next(filter(Path.is_file, files), files[0])
+
+
+def _read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
     module_name, _, name = config.name.removesuffix(".cfg").partition(".")
     text = config.read_text(encoding="utf-8", errors="replace")
     if other := _MODULE.search(text):
         module_name = other.group(1)
     count = _COUNT.search(text)
     first = text.partition("\n")[0]
-    return Model(
+    return BoundedModel(
         name=name,
         says=first.removeprefix("\\*").strip() if first.startswith("\\*") else "",
-        module=config.with_name(f"{module_name}.tla"),
+        module=_find_module(module_name, (config.parent, *libraries)),
         config=config,
         states=int(count.group(1).replace(",", "")) if count else None,
         specification="".join(tlc_config.names(text, "SPECIFICATION")),
         invariants=tlc_config.names(text, "INVARIANT"),
         properties=tlc_config.names(text, "PROPERTY"),
         check_deadlock=tlc_config.check_deadlock(text),
+        libraries=tuple(libraries),
     )
 
 
@@ -172,84 +183,81 @@ def checking_only(config: str, check: str) -> str:
     return f"{tlc_config.without(config, 'INVARIANT', 'PROPERTY')}{keyword} {check}\n"
 
 
-def _read_mutants(path: Path, models: Sequence[Model]) -> _Mutants:
-    """The twins of a spec. Raises CannotCheck if one cannot be applied, or names something that does not exist."""
+def _read_mutants(path: Path, models: Sequence[BoundedModel]) -> _Mutants:
+    """The mutants of a spec. Raises CannotCheck if one cannot be applied, or names what does not exist."""
     try:
         file = msgspec.convert(tomllib.loads(path.read_text()), _Mutants)
     except FileNotFoundError:
         raise CannotCheck(
-            f"{path}: no such file; list the spec's twins there, or check one model without twins: "
-            f"checker model {models[0].module} --config {models[0].config}"
+            f"{path}: no such file; list the spec's spec mutants there, or check one model without spec mutants: "
+            f"checker model {models[0].module} --config {models[0].config} --library {path.parent}"
         ) from None
     except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
         raise CannotCheck(f"{path}: {error}") from error
     checks = {model.name: model.checks for model in models}
-    for twin in file.twin:
-        if twin.model not in checks:
+    for mutant in file.mutant:
+        if mutant.model not in checks:
             raise CannotCheck(
-                f"{path}: twin {twin.name}: there is no model {twin.model!r}; there are {', '.join(checks)}"
+                f"{path}: spec mutant {mutant.name}: there is no model {mutant.model!r}; there are {', '.join(checks)}"
             )
-        if twin.breaks not in checks[twin.model]:
-            raise CannotCheck(f"{path}: twin {twin.name}: the model {twin.model!r} does not check {twin.breaks!r}")
-        own, shared = models[0].directories
-        changed_module(own if (own / f"{twin.module}.tla").is_file() else shared, twin)
+        if mutant.breaks not in checks[mutant.model]:
+            raise CannotCheck(
+                f"{path}: spec mutant {mutant.name}: the model {mutant.model!r} does not check {mutant.breaks!r}"
+            )
+        changed_module(models[0].directories, mutant)
     return file
 
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """All models of one spec, quickest first, and its twins."""
+    """All models of one spec, quickest first, and its spec mutants."""
 
-    models: list[Model]
-    twins: list[SpecMutant]
+    models: list[BoundedModel]
+    mutants: list[SpecMutant]
 
     @property
-    def long_models(self) -> list[Model]:
+    def long_models(self) -> list[BoundedModel]:
         """The models that are too large to check for each change. A spec's quickest model is never one of them."""
         return [model for model in self.models[1:] if model.is_deep or (model.states or 0) > SMALL_STATES_MAX]
 
-    def model(self, name: str) -> Model:
+    def model(self, name: str) -> BoundedModel:
         return next(model for model in self.models if model.name == name)
 
     def unbroken(self) -> list[str]:
-        """The invariants and properties that the models check, but no twin breaks."""
-        broken = {twin.breaks for twin in self.twins}
+        """The invariants and properties that the models check, but no spec mutant breaks."""
+        broken = {mutant.breaks for mutant in self.mutants}
         return sorted({check for model in self.models if not model.is_standalone for check in model.checks} - broken)
 
 
 def read_suite(spec: str, specs: Path) -> Suite:
-    """Read the models in `specs`/`spec` or else `specs`/tla, and the twins in `specs`/twins.
-
-    Raises CannotCheck if any is unusable.
-    """
-    models = find_models(spec, specs / (spec if (specs / spec).is_dir() else SHARED))
-    file = _read_mutants(specs / "twins" / f"{spec}.toml", models)
+    """Read the models and the spec mutants in the folder `specs`/`spec`. Raises CannotCheck if any is unusable."""
+    models = find_models(spec, specs / spec)
+    file = _read_mutants(specs / spec / MUTANTS_FILE, models)
     models = [replace(m, check_deadlock=file.check_deadlock) if m.check_deadlock is None else m for m in models]
-    return Suite(models, file.twin)
+    return Suite(models, file.mutant)
 
 
 def read_standalone(module: Path, config: Path | None, libraries: Sequence[Path]) -> Suite:
-    """One model without twins; `config` is by default the .cfg beside the module. Raises CannotCheck for a bad path."""
+    """One model without mutants; `config` defaults to the .cfg beside the module. Raises CannotCheck for a bad path."""
     config = config or module.parent / f"{module.stem}.cfg"
     if module.suffix != ".tla" or not module.is_file():
         raise CannotCheck(f"{module}: is not a TLA+ module; name a .tla file")
     if not config.is_file():
         raise CannotCheck(f"{config}: no such file; name a configuration of TLC with --config")
     module_texts(libraries)  # TLC would ignore a library that it cannot read
-    model = replace(_read_model(config), name=config.stem, module=module)
-    return Suite([replace(model, is_standalone=True, libraries=tuple(libraries))], [])
+    return Suite([replace(_read_model(config, libraries), name=config.stem, module=module, is_standalone=True)], [])
 
 
 def read_suites(specs: Path) -> dict[str, Suite]:
     """The suite of every spec that has a model in a directory of `specs`, by name. Raises as `read_suite` does."""
-    names = {path.name.partition("MC.")[0].lower() for path in specs.glob("*/*MC.*.cfg")}
+    names = {path.relative_to(specs).parts[0] for path in specs.glob("*/**/*MC.*.cfg")}
     return {name: read_suite(name, specs) for name in sorted(names)}
 
 
 # -- checking ---------------------------------------------------------------------------------------------------------
 
 
-def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float) -> ModelResult:
+def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s: float) -> ModelResult:
     """Search the whole model, and compare the result with what its header promises."""
     before = _cpu_seconds()
     outcome = tlc.run(
@@ -263,19 +271,21 @@ def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float)
         libraries=(*model.directories, COMMUNITY),
         check_deadlock=model.check_deadlock is not False,
     )
-    fault = cannot = None
+    problem = error = None
     if outcome.violated == tlc.DEADLOCK:
-        fault = f"deadlock reached; if its behaviours are meant to end, add CHECK_DEADLOCK FALSE to {model.config.name}"
+        problem = (
+            f"deadlock reached; if its behaviours are meant to end, add CHECK_DEADLOCK FALSE to {model.config.name}"
+        )
     elif outcome.violated == tlc.TEMPORAL:
-        fault = f"a temporal property is violated: {' or '.join(model.properties)}"
+        problem = f"a temporal property is violated: {' or '.join(model.properties)}"
     elif outcome.violated is not None:
-        fault = f"{outcome.violated} is violated"
+        problem = f"{outcome.violated} is violated"
     elif outcome.error is not None:
-        cannot = outcome.error
+        error = outcome.error
     elif model.states is None and not model.is_standalone:
-        fault = f"{model.config.name} promises no number of states: add \\* distinct states: {outcome.distinct}"
+        problem = f"{model.config.name} promises no number of states: add \\* distinct states: {outcome.distinct}"
     elif model.states not in (None, outcome.distinct):
-        fault = f"{outcome.distinct} distinct states, but {model.config.name} promises {model.states}"
+        problem = f"{outcome.distinct} distinct states, but {model.config.name} promises {model.states}"
     return ModelResult(
         model=model.name,
         says=model.says,
@@ -283,8 +293,8 @@ def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float)
         seconds=outcome.seconds,
         cpu_seconds=_cpu_seconds() - before,
         violated=outcome.violated,
-        fault=fault,
-        cannot=cannot,
+        problem=problem,
+        error=error,
         behaviour=outcome.behaviour,
         log=outcome.log,
     )
@@ -296,16 +306,16 @@ def _cpu_seconds() -> float:
     return times.children_user + times.children_system
 
 
-def check_mutant(tool: tlc.Tool, model: Model, twin: SpecMutant, *, workers: int, timeout_s: float) -> SpecMutantResult:
-    """Apply the twin's change in a scratch directory, and check that it violates the invariant that the twin names."""
+def check_mutant(
+    tool: tlc.Tool, model: BoundedModel, mutant: SpecMutant, *, workers: int, timeout_s: float
+) -> SpecMutantResult:
+    """Apply the mutant's change in a scratch directory, and check that it violates the invariant that it names."""
     began, before = time.monotonic(), _cpu_seconds()
-    with tempfile.TemporaryDirectory(prefix="twin-") as scratch:
-        directory = Path(scratch)
-        for module in (path for source in reversed(model.directories) for path in source.glob("*.tla")):
-            shutil.copy(module, directory)
-        (directory / f"{twin.module}.tla").write_text(changed_module(directory, twin))
+    with tempfile.TemporaryDirectory(prefix="mutant-") as scratch:
+        directory = write_modules(model.directories, Path(scratch))
+        (directory / f"{mutant.module}.tla").write_text(changed_module(model.directories, mutant))
         config = directory / model.config.name
-        config.write_text(checking_only(model.config.read_text(), twin.breaks))
+        config.write_text(checking_only(model.config.read_text(), mutant.breaks))
         outcome = tlc.run(
             tool,
             directory / model.module.name,
@@ -316,73 +326,77 @@ def check_mutant(tool: tlc.Tool, model: Model, twin: SpecMutant, *, workers: int
             libraries=[COMMUNITY],
             timeout_s=timeout_s,
         )
-    fault = cannot = None
+    problem = error = None
     if outcome.error is not None:
-        cannot = outcome.error
+        error = outcome.error
     elif outcome.violated is None:  # nothing else was checked
-        fault = f"TLC did not refute it: {twin.breaks} holds in all {outcome.distinct} states"
+        problem = f"TLC did not refute it: {mutant.breaks} holds in all {outcome.distinct} states"
     return SpecMutantResult(
-        twin=twin.name,
-        model=twin.model,
-        breaks=twin.breaks,
+        mutant=mutant.name,
+        model=mutant.model,
+        breaks=mutant.breaks,
         distinct_states=outcome.distinct,
         seconds=time.monotonic() - began,
         cpu_seconds=_cpu_seconds() - before,
-        fault=fault,
-        cannot=cannot,
+        problem=problem,
+        error=error,
     )
 
 
-def changed_module(directory: Path, twin: SpecMutant) -> str:
-    """The module with the twin's change. Raises CannotCheck unless there is exactly one place for it, on one line."""
-    module = directory / f"{twin.module}.tla"
+def changed_module(directories: Sequence[Path], mutant: SpecMutant) -> str:
+    """The module with the mutant's change. Raises CannotCheck unless there is just one place for it, on one line."""
+    module = _find_module(mutant.module, directories)
     if not module.is_file():
-        raise CannotCheck(f"twin {twin.name}: there is no module {module}")
+        raise CannotCheck(f"spec mutant {mutant.name}: there is no module {module}")
     text = module.read_text()
-    found = text.count(twin.find)
-    if found != 1 or "\n" in twin.find:
+    found = text.count(mutant.find)
+    if found != 1 or "\n" in mutant.find:
         raise CannotCheck(
-            f"twin {twin.name}: {twin.find!r} must stand exactly once, on one line, in {module.name}; found {found}"
+            f"mutant {mutant.name}: {mutant.find!r} must occur once, on one line, in {module.name}; found {found}"
         )
-    return text.replace(twin.find, twin.replace)
+    return text.replace(mutant.find, mutant.replace)
 
 
-class Report(msgspec.Struct, frozen=True):
-    """The results for one spec; `unbroken` are the invariants that no twin breaks, except in failed models."""
+class SuiteResult(msgspec.Struct, frozen=True):
+    """The results for one spec; `unbroken` are the invariants that no spec mutant breaks, except in failed models."""
 
     models: list[ModelResult]
-    twins: list[SpecMutantResult]
+    mutants: list[SpecMutantResult]
     unbroken: list[str]
     scope: Scope
 
     @property
     def exit_code(self) -> int:
-        """0: all is well; 1: something is wrong with the spec, a model or a twin; 2: something could not be checked."""
-        results: list[ModelResult | SpecMutantResult] = [*self.models, *self.twins]
-        if any(result.cannot is not None for result in results):
+        """0: all is well; 1: the spec, a model or a mutant is wrong; 2: something could not be checked."""
+        results: list[ModelResult | SpecMutantResult] = [*self.models, *self.mutants]
+        if any(result.error is not None for result in results):
             return 2
-        return 1 if self.unbroken or any(result.fault is not None for result in results) else 0
+        return 1 if self.unbroken or any(result.problem is not None for result in results) else 0
 
 
 def check(
     tool: tlc.Tool,
     suite: Suite,
-    models: Sequence[Model],
-    twins: Sequence[SpecMutant],
+    models: Sequence[BoundedModel],
+    mutants: Sequence[SpecMutant],
     *,
     workers: int,
     timeout_s: float,
     seen: Callable[[ModelResult | SpecMutantResult], None] = lambda _: None,
-) -> Report:
-    """Check these of the suite's models and twins one by one, and pass each result to `seen` as it comes."""
+) -> SuiteResult:
+    """Check these of the suite's models and spec mutants one by one, and pass each result to `seen` as it comes."""
     model_results, mutant_results = list[ModelResult](), list[SpecMutantResult]()
     for model in models:
         model_results.append(check_model(tool, model, workers=workers, timeout_s=timeout_s))
         seen(model_results[-1])
-    for twin in twins:
-        mutant_results.append(check_mutant(tool, suite.model(twin.model), twin, workers=workers, timeout_s=timeout_s))
+    for mutant in mutants:
+        mutant_results.append(
+            check_mutant(tool, suite.model(mutant.model), mutant, workers=workers, timeout_s=timeout_s)
+        )
         seen(mutant_results[-1])
     scope = Scope([tool.release], [model.scope for model in models])
-    failed = (suite.model(result.model) for result in model_results if result.violated or result.cannot)
+    failed = (suite.model(result.model) for result in model_results if result.violated or result.error)
     unproven = {name for model in failed for name in model.checks}
-    return Report(model_results, mutant_results, [name for name in suite.unbroken() if name not in unproven], scope)
+    return SuiteResult(
+        model_results, mutant_results, [name for name in suite.unbroken() if name not in unproven], scope
+    )

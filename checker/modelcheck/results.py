@@ -1,7 +1,7 @@
 """Records the runs of models that take too long to repeat for each change, and writes RESULTS.md.
 
 `<specs>/long-runs.csv` has one row for each long model that held. The row has a digest of what TLC read, so it is stale
-once that changes. Small models and twins leave no record: they are checked again instead.
+once that changes. Small models and spec mutants leave no record: they are checked again instead.
 """
 
 import csv
@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import Model, ModelResult, Suite, read_suites
+from checker.modelcheck.model import BoundedModel, ModelResult, Suite, read_suites
 from checker.tla import tla_source
 from checker.tla.libraries import module_texts
 
@@ -40,7 +40,7 @@ class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     machine: str
 
 
-def digest(model: Model) -> str:
+def digest(model: BoundedModel) -> str:
     """A digest of a model's configuration and of every module that it extends or instantiates, without comments."""
     modules = tla_source.dependencies(module_texts(model.directories), model.module.stem)
     texts = [tla_source.without_comments(model.config.read_text(encoding="utf-8")), *sorted(modules.values())]
@@ -58,13 +58,13 @@ def read_runs(specs: Path) -> list[LongRun]:
         raise CannotCheck(f"{path}: {error}; delete the row, and check its model again with --record") from error
 
 
-def current_run(runs: Iterable[LongRun], spec: str, model: Model) -> LongRun | None:
+def current_run(runs: Iterable[LongRun], spec: str, model: BoundedModel) -> LongRun | None:
     """The run of this model as it is now; None if there is none, or only a stale one."""
     wanted = spec, model.name, digest(model), model.states
     return next((run for run in runs if (run.spec, run.model, run.digest, run.distinct_states) == wanted), None)
 
 
-class Recorder:
+class LongRunRecorder:
     """Records the results of a spec's long models. Make it before TLC starts, as it takes the digests then."""
 
     def __init__(self, specs: Path, spec: str, suite: Suite) -> None:
@@ -80,13 +80,13 @@ class Recorder:
         A search that did not end changes nothing. Rows of models that no longer exist are deleted. Raises CannotCheck
         if the model was edited meanwhile.
         """
-        if result.model not in self._digests or result.cannot is not None:
+        if result.model not in self._digests or result.error is not None:
             return
         if digest(self._suite.model(result.model)) != self._digests[result.model]:
             raise CannotCheck(f"the model {result.model} was edited during the run; check it again")
         others = self._digests.keys() - {result.model}
         runs = [run for run in read_runs(self._specs) if run.spec != self._spec or run.model in others]
-        if result.fault is None:
+        if result.problem is None:
             runs.append(self._run(result))
         with (self._specs / LONG_RUNS).open("w", encoding="utf-8", newline="") as file:
             rows = sorted(map(msgspec.structs.astuple, runs))
@@ -122,7 +122,7 @@ def _read(path: str) -> str:
 # -- theorems ---------------------------------------------------------------------------------------------------------
 
 
-class Promise(msgspec.Struct, frozen=True):
+class Theorem(msgspec.Struct, frozen=True):
     """A theorem: its name as a sentence, the `names` in its conclusion, and the `checks` that these stand for."""
 
     sentence: str
@@ -130,9 +130,9 @@ class Promise(msgspec.Struct, frozen=True):
     checks: frozenset[str]
 
 
-def promises(model: Model) -> list[Promise]:
+def promises(model: BoundedModel) -> list[Theorem]:
     """The theorems about a model's specification of which the model has at least one check."""
-    texts = module_texts([model.module.parent])
+    texts = module_texts(model.directories)
     source = tla_source.parse(texts, model.module.stem)
     found = []
     for module in sorted(source.modules):
@@ -140,7 +140,7 @@ def promises(model: Model) -> list[Promise]:
             names = tuple(re.findall(r"\w+", body))
             checks = frozenset(each for name in names for each in checks_of(name, source))
             if model.specification in about.split() and checks.intersection(model.checks):
-                found.append(Promise(sentence(theorem), names, checks))
+                found.append(Theorem(sentence(theorem), names, checks))
     return found
 
 
@@ -160,16 +160,17 @@ def sentence(name: str) -> str:
 
 
 def results_page(specs: Path) -> str:
-    """The text of RESULTS.md: the promises, models and twins of each spec, and the recorded runs."""
+    """The text of RESULTS.md: the promises, models and spec mutants of each spec, and the recorded runs."""
     return "\n".join(_page(read_suites(specs), read_runs(specs))) + "\n"
 
 
 def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]:
     yield "# Models and their results\n"
     yield f"This page is generated from the specs and from [`{LONG_RUNS}`]({LONG_RUNS}).\n"
-    yield "`checker model --spec SPEC --only NAME` checks a model or a twin. A model passes if everything holds and TLC"
-    yield "finds exactly the number of states below. Small models and twins are checked for each change, and leave no"
-    yield "record. `--record` records the run of a long model, which counts until its modules or configuration change."
+    yield "`checker model --spec SPEC --only NAME` checks a model or a spec mutant. A model passes if everything holds"
+    yield "and TLC finds exactly the number of states below. Small models and spec mutants are checked for each change,"
+    yield "and leave no record. `--record` records the run of a long model, which counts until its modules or"
+    yield "configuration change."
     for spec, suite in suites.items():
         yield f"\n## {spec.capitalize()}"
         yield from _promises(suite)
@@ -178,9 +179,11 @@ def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]
         for model in suite.models:
             run = _describe(current_run(runs, spec, model)) if model in suite.long_models else "(small)"
             yield f"| {model.name} | {model.says} | {model.states or 0:,} | {run} |"
-        yield "\n| broken twin | why it must fail | in the model | breaks |"
+        yield "\n| spec mutant | why it must fail | in the model | breaks |"
         yield "|---|---|---|---|"
-        yield from (f"| {twin.name} | {twin.why} | {twin.model} | `{twin.breaks}` |" for twin in suite.twins)
+        yield from (
+            f"| {mutant.name} | {mutant.why} | {mutant.model} | `{mutant.breaks}` |" for mutant in suite.mutants
+        )
 
 
 def _describe(run: LongRun | None) -> str:
@@ -188,14 +191,14 @@ def _describe(run: LongRun | None) -> str:
 
 
 def _promises(suite: Suite) -> Iterator[str]:
-    models: dict[Promise, list[str]] = {}
+    models: dict[Theorem, list[str]] = {}
     for model in suite.models:
         for promise in promises(model):
             models.setdefault(promise, []).append(model.name)
     if models:
-        yield "\n| promise | checked as | in the models | twins that break it |"
+        yield "\n| promise | checked as | in the models | spec mutants that break it |"
         yield "|---|---|---|--:|"
     for promise, names in sorted(models.items(), key=lambda item: -len(item[1])):
         checks = ", ".join(f"`{name}`" for name in promise.names)
-        broken = sum(twin.model in names and twin.breaks in promise.checks for twin in suite.twins)
+        broken = sum(mutant.model in names and mutant.breaks in promise.checks for mutant in suite.mutants)
         yield f"| {promise.sentence} | {checks} | {', '.join(names)} | {broken} |"

@@ -2,7 +2,7 @@
 
 If nothing would notice that a condition is gone, the checker is no evidence for that condition. So each weakening
 (checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a
-bounded model is violated or has a different number of states. Survivors must be explained in twins/survivors.toml. Only
+bounded model is violated or has a different number of states. Survivors must be explained in survivors.toml. Only
 TLC's verdict counts: traces that the rules on causes refuse as well must be refused by the replay without them.
 
 One TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail leaves no verdict,
@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.modelcheck.model import Model
+from checker.modelcheck.model import BoundedModel
 from checker.modelcheck.weakenings import Weakening, switched, weakened
 from checker.replay.behaviours import behaviours_of, read_traces
 from checker.replay.driver import driver_of, source_of
@@ -323,7 +323,7 @@ def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str
     if "INIT" in config and "NEXT" in config:
         return config["INIT"].strip(), config["NEXT"].strip()
     name = config.get("SPECIFICATION", "").strip()
-    text = (manifest.modules / f"{manifest.trace_module}.tla").read_text(encoding="utf-8")
+    text = (manifest.file(f"{manifest.trace_module}.tla")).read_text(encoding="utf-8")
     found = re.search(rf"^{name}\s*==\s*(\w+)\s*/\\\s*\[\]\s*\[(\w+)\]_", text, re.MULTILINE) if name else None
     if found is None:
         raise CannotCheck(
@@ -339,7 +339,7 @@ def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str
 class ModelJudge:
     """Checks bounded models of a weakened spec, quickest first, until one differs from what its header promises."""
 
-    def __init__(self, tool: tlc.Tool, models: Sequence[Model], timeout_s: float) -> None:
+    def __init__(self, tool: tlc.Tool, models: Sequence[BoundedModel], timeout_s: float) -> None:
         self._tool = tool
         self._models = [(model, _operators(model), threading.Lock()) for model in models]
         self._timeout_s = timeout_s
@@ -360,7 +360,7 @@ class ModelJudge:
             undecided += [out_of_time] if out_of_time else []
         return "", "; ".join(undecided)
 
-    def _confirm(self, model: Model) -> None:
+    def _confirm(self, model: BoundedModel) -> None:
         """Check the model with the unchanged spec: unless it is as its header promises, it can detect nothing."""
         outcome = self._check(model, model.module.parent)
         if outcome.violated is not None or outcome.error is not None or outcome.distinct != model.states:
@@ -370,10 +370,10 @@ class ModelJudge:
             )
         self._confirmed.add(model.name)
 
-    def _weakened(self, model: Model, weakening: Weakening) -> tuple[str, str]:
+    def _weakened(self, model: BoundedModel, weakening: Weakening) -> tuple[str, str]:
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
             folder = Path(scratch)
-            write_modules([model.module.parent], folder)
+            write_modules(model.directories, folder)
             path = folder / f"{weakening.module}.tla"
             path.write_text(weakened(path.read_text(encoding="utf-8"), weakening), encoding="utf-8")
             outcome = self._check(model, folder)
@@ -391,20 +391,21 @@ class ModelJudge:
             raise CannotCheck(f"{weakening.name}: that is no spec: {outcome.error}")
         return NO_VERDICT + outcome.error.partition("\n")[0], ""
 
-    def _check(self, model: Model, folder: Path) -> tlc.Outcome:
+    def _check(self, model: BoundedModel, folder: Path) -> tlc.Outcome:
         return tlc.run(
             self._tool,
             folder / model.module.name,
             model.config,
             heap_mb=HEAP_MB,
             is_short=model.is_short,
+            libraries=model.directories,
             timeout_s=self._timeout_s,
         )
 
 
-def _operators(model: Model) -> set[tuple[str, str]]:
+def _operators(model: BoundedModel) -> set[tuple[str, str]]:
     """The definitions that a model's steps use, each as (module, name)."""
-    source = tla_source.read(model.module.parent, model.module.stem)
+    source = tla_source.read(model.directories, model.module.stem)
     config = sections(model.config.read_text(encoding="utf-8"))
     names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
     return {(source.definitions[name].module, name) for name in source.used_by(names)}

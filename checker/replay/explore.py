@@ -122,8 +122,8 @@ def explore(
         (folder / "TraceEnds.tla").write_text("".join(_ends_module(ends, chosen, states)), encoding="utf-8")
         outcome = tlc.run(
             tool,
-            manifest.modules / f"{manifest.explore}.tla",
-            manifest.modules / f"{manifest.explore}.cfg",
+            manifest.file(f"{manifest.explore}.tla"),
+            manifest.file(f"{manifest.explore}.cfg"),
             workers=workers,
             heap_mb=HEAP_MB,
             timeout_s=timeout_s,

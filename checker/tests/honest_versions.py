@@ -1,4 +1,4 @@
-"""Histories of a few versioned paths, for tests: of correct registers (spec/tla/Heads.tla).
+"""Histories of a few versioned paths, for tests: of correct registers (spec/register/Heads.tla).
 
 Each operation takes effect at one instant between its invoke and its return; if its answer was lost, at any time after
 its invoke, or never.

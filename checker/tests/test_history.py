@@ -23,7 +23,7 @@ from checker.tests.honest_register import (
 from checker.tests.support import witness_ids
 from checker.trace import manifest as manifests
 
-REGISTER = manifests.read(Path(__file__).parents[2] / "spec" / "register.toml")
+REGISTER = manifests.read(Path(__file__).parents[2] / "spec/register/manifest.toml")
 
 
 # -- properties -------------------------------------------------------------------------------------------------------

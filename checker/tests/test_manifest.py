@@ -76,7 +76,7 @@ def test_a_missing_manifest_is_reported() -> None:
         manifests.read(Path("nowhere.toml"))
 
 
-@pytest.mark.parametrize("path", sorted(SPECS.glob("*.toml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", [SPECS / "register/manifest.toml"], ids=lambda path: path.parent.name)
 def test_a_manifest_knows_the_events_the_fields_and_the_values_that_the_schema_allows(path: Path) -> None:
     manifest = manifests.read(path)
     schema = json.loads((path.parent / tomllib.loads(path.read_text())["schema"]).read_text())

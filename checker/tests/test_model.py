@@ -34,7 +34,7 @@ CONSTANT Top = 3
 INVARIANTS
     Small
 """
-TWIN = """[[twin]]
+MUTANT = """[[mutant]]
 name = "counts-on"
 model = "small"
 module = "Counter"
@@ -49,14 +49,14 @@ Write = Callable[..., Path]
 
 @pytest.fixture
 def counter(tmp_path: Path) -> Write:
-    """Write a spec with one valid model and one valid twin, except for the changes requested."""
+    """Write a spec with one valid model and one valid spec mutant, except for the changes requested."""
 
-    def write(config: str = CONFIG, twins: str = TWIN, counter: str = COUNTER) -> Path:
+    def write(config: str = CONFIG, mutants: str = MUTANT, counter: str = COUNTER) -> Path:
         for name, text in {
-            "tla/Counter.tla": counter,
-            "tla/CounterMC.tla": COUNTER_MC,
-            "tla/CounterMC.small.cfg": config,
-            "twins/counter.toml": twins,
+            "counter/Counter.tla": counter,
+            "counter/CounterMC.tla": COUNTER_MC,
+            "counter/models/CounterMC.small.cfg": config,
+            "counter/mutants.toml": mutants,
         }.items():
             (tmp_path / name).parent.mkdir(exist_ok=True)
             (tmp_path / name).write_text(text)
@@ -81,7 +81,7 @@ def run_command(specs: Path, *options: str) -> tuple[int, str]:
 def test_a_deadlock_is_an_error_unless_it_is_switched_off(
     counter: Write, line: str, default: str, expected: tuple[int, str]
 ) -> None:
-    specs = counter(CONFIG.replace("CHECK_DEADLOCK FALSE", line), f"{default}\n{TWIN}")
+    specs = counter(CONFIG.replace("CHECK_DEADLOCK FALSE", line), f"{default}\n{MUTANT}")
     code, output = run_command(specs, "--only", "small")
     assert code == expected[0] and expected[1] in output and "TLC 2." in output
 
@@ -94,19 +94,19 @@ def test_a_deadlock_is_an_error_unless_it_is_switched_off(
         ("", 1, "model Own: deadlock reached"),
     ],
 )
-def test_any_module_is_checked_without_twins_or_a_number_of_states(
+def test_any_module_is_checked_without_spec_mutants_or_a_number_of_states(
     counter: Write, monkeypatch: pytest.MonkeyPatch, checks: str, code: int, expected: str
 ) -> None:
     monkeypatch.chdir(counter())
     Path("Own.tla").write_text("---- MODULE Own ----\nEXTENDS CounterMC\nEnds == <>(x = 3)\n====\n")
     Path("Own.cfg").write_text(f"SPECIFICATION Spec CONSTANT Top = 3 {checks}")
-    result = CliRunner().invoke(app, ["model", "Own.tla", "--library", "tla"])
-    assert result.exit_code == code and expected in result.output and "twin" not in result.output
+    result = CliRunner().invoke(app, ["model", "Own.tla", "--library", "counter"])
+    assert result.exit_code == code and expected in result.output and "spec mutant" not in result.output
 
 
-def test_without_a_file_of_twins_the_command_for_one_model_is_suggested(counter: Write) -> None:
+def test_without_a_file_of_spec_mutants_the_command_for_one_model_is_suggested(counter: Write) -> None:
     specs = counter()
-    (specs / "twins" / "counter.toml").unlink()
+    (specs / "counter/mutants.toml").unlink()
     code, output = run_command(specs)
     assert code == 2 and "CounterMC.tla --config" in output
 
@@ -119,8 +119,8 @@ def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:
 
 
 def test_a_violated_invariant_exits_with_1_and_shows_the_behaviour(counter: Write) -> None:
-    code, output = run_command(counter(config=CONFIG.replace("Top = 3", "Top = 1"), twins="twin = []"))
-    assert "no twin breaks it" not in output and "models: 0 of 1 passed" in output
+    code, output = run_command(counter(config=CONFIG.replace("Top = 3", "Top = 1"), mutants="mutant = []"))
+    assert "no spec mutant breaks it" not in output and "models: 0 of 1 passed" in output
     assert "Small is violated" in output and "x = 2" in output
     assert code == 1
 
@@ -137,40 +137,42 @@ def test_a_model_that_promises_no_number_of_states_exits_with_1(counter: Write) 
     assert code == 1
 
 
-def test_a_twin_that_is_not_refuted_exits_with_1(counter: Write) -> None:
-    code, output = run_command(counter(twins=TWIN.replace("x < 5", "x < 2")))
+def test_a_spec_mutant_that_is_not_refuted_exits_with_1(counter: Write) -> None:
+    code, output = run_command(counter(mutants=MUTANT.replace("x < 5", "x < 2")))
     assert "TLC did not refute it: Small holds in all 3 states" in output
     assert code == 1
 
 
-def test_an_invariant_that_no_twin_breaks_exits_with_1(counter: Write) -> None:
+def test_an_invariant_that_no_spec_mutant_breaks_exits_with_1(counter: Write) -> None:
     code, output = run_command(counter(config=CONFIG + "    NotNegative\n"))
-    assert "NotNegative: no twin breaks it" in output
+    assert "NotNegative: no spec mutant breaks it" in output
     assert code == 1
 
 
-def test_a_twin_is_refuted_by_the_invariant_that_it_names_alone(counter: Write) -> None:
-    """The twin breaks Small but names NotNegative: that another invariant is violated does not count."""
-    specs = counter(config=CONFIG + "    NotNegative\n", twins=TWIN.replace('"Small"', '"NotNegative"'))
+def test_a_spec_mutant_is_refuted_by_the_invariant_that_it_names_alone(counter: Write) -> None:
+    """The spec mutant breaks Small but names NotNegative: that another invariant is violated does not count."""
+    specs = counter(config=CONFIG + "    NotNegative\n", mutants=MUTANT.replace('"Small"', '"NotNegative"'))
     code, output = run_command(specs, "--only", "counts-on")
     assert "NotNegative holds in all 6 states" in output
     assert code == 1
 
 
 @pytest.mark.parametrize(
-    ("twins", "expected"),
+    ("mutants", "expected"),
     [
-        (TWIN.replace("'x < 3'", "'x < 9'"), "must stand exactly once, on one line, in Counter.tla; found 0"),
-        (TWIN.replace("'x < 3'", "'x'"), "must stand exactly once, on one line, in Counter.tla; found 8"),
-        (TWIN.replace('"Counter"', '"Other"'), "Other.tla"),
-        (TWIN.replace('"small"', '"big"'), "there is no model 'big'; there are small"),
-        (TWIN.replace('"Small"', '"Large"'), "the model 'small' does not check 'Large'"),
-        (TWIN.replace("why = ", "because = "), "because"),
-        ("[[twin", "counter.toml"),
+        (MUTANT.replace("'x < 3'", "'x < 9'"), "must stand exactly once, on one line, in Counter.tla; found 0"),
+        (MUTANT.replace("'x < 3'", "'x'"), "must stand exactly once, on one line, in Counter.tla; found 8"),
+        (MUTANT.replace('"Counter"', '"Other"'), "Other.tla"),
+        (MUTANT.replace('"small"', '"big"'), "there is no model 'big'; there are small"),
+        (MUTANT.replace('"Small"', '"Large"'), "the model 'small' does not check 'Large'"),
+        (MUTANT.replace("why = ", "because = "), "because"),
+        ("[[spec mutant", "counter.toml"),
     ],
 )
-def test_a_twin_that_cannot_be_made_exits_with_2_and_says_why(counter: Write, twins: str, expected: str) -> None:
-    code, output = run_command(counter(twins=twins))
+def test_a_spec_mutant_that_cannot_be_made_exits_with_2_and_says_why(
+    counter: Write, mutants: str, expected: str
+) -> None:
+    code, output = run_command(counter(mutants=mutants))
     assert expected in output
     assert code == 2
 
@@ -183,7 +185,7 @@ def test_a_spec_that_does_not_parse_exits_with_2(counter: Write) -> None:
 
 @pytest.mark.usefixtures("late_tlc")
 @pytest.mark.parametrize("name", ["small", "counts-on"])
-def test_a_search_that_does_not_end_in_time_neither_confirms_a_model_nor_refutes_a_twin(
+def test_a_search_that_does_not_end_in_time_neither_confirms_a_model_nor_refutes_a_spec_mutant(
     counter: Write, name: str
 ) -> None:
     code, output = run_command(counter(), "--only", name, "--timeout", "60")

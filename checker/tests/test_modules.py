@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from checker.cli.model_command import SPECS
+from checker.modelcheck.model import module_folders
 from checker.replay.trace_data import data_module
 from checker.tla import tlc
+from checker.tla.libraries import write_modules
 from checker.trace import manifest as manifests
 from checker.trace.load import load
 from checker.trace.pack import Packer
@@ -33,7 +35,7 @@ def write_generated_modules(folder: Path) -> None:
     (folder / "traces/n1.1.ndjson").write_text(
         json.dumps({**start, "schema": 1, "cluster_id": "c", "nodes": ["n1"]}) + "\n"
     )
-    manifest = manifests.read(SPECS / "moves/manifest.toml")  # it has the events of register.toml, too
+    manifest = manifests.read(SPECS / "membership/manifest.toml")  # it has the events of the register, too
     (folder / "TraceData.tla").write_text("".join(data_module(Packer(manifest, load(folder, manifest)), [])))
     (folder / "TraceEnds.tla").write_text(TRACE_ENDS)
 
@@ -43,18 +45,18 @@ def parse(folder: Path, modules: list[Path]) -> list[str]:
     tool = tlc.locate()
     command = [str(tool.java), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", f"-Djava.io.tmpdir={folder}"]
     command += [f"-DTLA-Library={folder}", "-cp", str(tool.jar), "tla2sany.SANY", *(str(path) for path in modules)]
-    done = subprocess.run(command, cwd=SPECS / "tla", capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, cwd=modules[0].parent, capture_output=True, text=True, timeout=120)
     assert all(f"Semantic processing of module {path.stem}\n" in done.stdout for path in modules), done.stdout
     return [line for line in (done.stdout + done.stderr).splitlines() if line and not line.startswith(SILENT)]
 
 
 def test_every_module_parses_without_a_warning(tmp_path: Path) -> None:
     write_generated_modules(tmp_path)
-    assert parse(tmp_path, sorted((SPECS / "tla").glob("*.tla"))) == []
+    assert parse(tmp_path, sorted(write_modules(module_folders(SPECS), tmp_path / "specs").iterdir())) == []
 
 
 def test_modules_and_models_fit_into_100_columns() -> None:
-    for path in (SPECS / "tla").iterdir():
+    for path in (*SPECS.rglob("*.tla"), *SPECS.rglob("*.cfg")):
         assert [line for line in path.read_text().splitlines() if len(line) > 100] == [], path.name
 
 

@@ -17,21 +17,21 @@ HELD = model.ModelResult("deep", "", distinct_states=4, seconds=1)
 def specs(counter: Write) -> Path:
     """The counter with a long model, a theorem, an instantiated module, and a module that it does not use."""
     specs = counter(counter=COUNTER.replace("Next ==", "L == INSTANCE Labels\nNext =="))
-    (specs / "tla/CounterMC.deep.cfg").write_text(CONFIG)
+    (specs / "counter/CounterMC.deep.cfg").write_text(CONFIG)
     for name in ("Labels", "Unused"):
-        (specs / f"tla/{name}.tla").write_text(f'---- MODULE {name} ----\nLabel == "(* a *)"\n====\n')
+        (specs / f"counter/{name}.tla").write_text(f'---- MODULE {name} ----\nLabel == "(* a *)"\n====\n')
     edit(specs, "CounterMC.tla", "====", "THEOREM ItNeverPassesTheTop == Spec => []Small\n====")
     return specs
 
 
 def edit(specs: Path, file: str, old: str, new: str) -> None:
-    text = (specs / "tla" / file).read_text()
+    text = (specs / "counter" / file).read_text()
     assert old in text
-    (specs / "tla" / file).write_text(text.replace(old, new))
+    (specs / "counter" / file).write_text(text.replace(old, new))
 
 
-def recorder(specs: Path) -> results.Recorder:
-    return results.Recorder(specs, "counter", model.read_suite("counter", specs))
+def recorder(specs: Path) -> results.LongRunRecorder:
+    return results.LongRunRecorder(specs, "counter", model.read_suite("counter", specs))
 
 
 def is_current(specs: Path) -> bool:
@@ -70,10 +70,10 @@ def test_a_row_is_stale_exactly_if_the_model_changes(
 
 
 def test_a_search_that_did_not_end_leaves_no_row_and_a_violation_deletes_the_row(specs: Path) -> None:
-    recorder(specs).record(model.ModelResult("deep", "", 4, 1, cannot="TLC was stopped"))
+    recorder(specs).record(model.ModelResult("deep", "", 4, 1, error="TLC was stopped"))
     assert not is_current(specs)
     recorder(specs).record(HELD)
-    recorder(specs).record(model.ModelResult("deep", "", 4, 1, fault="Small is violated"))
+    recorder(specs).record(model.ModelResult("deep", "", 4, 1, problem="Small is violated"))
     assert not is_current(specs)
 
 

@@ -37,8 +37,9 @@ def test_a_run_cannot_replace_a_manifest_even_as_the_working_directory(
     monkeypatch.chdir(run)
     with pytest.raises(CannotCheck, match="--manifest"):
         manifest_of(Path())
-    (run / "spec/register.toml").touch()
-    (run / "run.json").write_text('{"manifest": "spec/register.toml"}')
+    (run / "spec/register").mkdir()
+    (run / "spec/register/manifest.toml").touch()
+    (run / "run.json").write_text('{"manifest": "spec/register/manifest.toml"}')
     assert manifest_of(Path()).read_text()
 
 
@@ -53,14 +54,14 @@ def test_a_run_chooses_among_the_manifests_of_the_project(run: Path) -> None:
 def test_a_shipped_manifest_is_used_only_if_the_run_names_it(run: Path) -> None:
     with pytest.raises(CannotCheck, match="no manifest"):
         manifest_of(run)
-    (run / "run.json").write_text('{"manifest": "spec/register.toml"}')
+    (run / "run.json").write_text('{"manifest": "spec/register/manifest.toml"}')
     assert manifest_of(run).is_file()
 
 
 def test_a_file_of_the_same_name_replaces_a_shipped_manifest_only_if_the_user_gives_it(run: Path) -> None:
-    name = Path("spec/register.toml")
+    name = Path("spec/register/manifest.toml")
     assert manifest_of(run, name) == spec_file(name)
-    name.parent.mkdir()
+    name.parent.mkdir(parents=True)
     name.touch()
     (run / "run.json").write_text(json.dumps({"manifest": str(name)}))
     assert (manifest_of(run), manifest_of(run, name)) == (spec_file(name), name)

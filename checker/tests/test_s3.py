@@ -1,4 +1,4 @@
-"""The S3 spec holds and its twins do not; the judge agrees with brute force, and allows what Amazon documents."""
+"""The S3 spec holds and its mutants do not; the judge agrees with brute force, and allows what Amazon documents."""
 
 import math
 import re
@@ -193,7 +193,7 @@ def test_a_history_in_another_format_is_undecided(key: str, argument: object, ex
     assert verdict.status == "unchecked" and expected in " ".join(verdict.reasons)
 
 
-def test_every_promise_is_a_theorem_and_every_theorem_has_a_twin() -> None:
+def test_every_promise_is_a_theorem_and_every_theorem_has_a_spec_mutant() -> None:
     theorems = re.findall(r"^THEOREM (\w+) == .*?(\w+)$", (SPEC / "S3Promises.tla").read_text(), re.MULTILINE)
     assert {promise.theorem for promise in PROMISES.values()} == {name for name, _ in theorems}
-    assert {check for _, check in theorems} <= {twin.breaks for twin in SUITE.twins}
+    assert {check for _, check in theorems} <= {mutant.breaks for mutant in SUITE.mutants}

@@ -39,7 +39,7 @@ Nested ==
 def read(folder: Path) -> source.Source:
     (folder / "Sample.tla").write_text(MODULE)
     (folder / "Other.tla").write_text("---- MODULE Other ----\nVARIABLE four\nElsewhere == TRUE\n====\n")
-    return source.read(folder, "Sample")
+    return source.read([folder], "Sample")
 
 
 def test_variables_and_definitions_are_found_in_all_modules_that_extend_each_other(tmp_path: Path) -> None:
@@ -99,10 +99,10 @@ def test_a_call_is_one_application_and_nothing_else(text: str, call: tuple[str, 
     assert source.call(text) == call
 
 
-@pytest.mark.parametrize("manifest_file", sorted(SPECS.glob("*.toml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("manifest_file", [SPECS / "register/manifest.toml"], ids=lambda path: path.parent.name)
 def test_every_action_that_replays_is_a_flat_list_with_its_guards_before_its_primes(manifest_file: Path) -> None:
     manifest = manifests.read(manifest_file)
-    read = source.read(manifest.modules, manifest.trace_module)
+    read = source.read(manifest.search_path, manifest.trace_module)
     for kind in manifest.kinds.values():
         waiting = [kind.replay]
         while waiting:

@@ -38,9 +38,7 @@ def weaken(lock: LockRun, *options: str) -> Result:
 
 
 def explain(lock: LockRun, text: str) -> None:
-    twins = lock.manifest.parent / "twins"
-    twins.mkdir()
-    (twins / "survivors.toml").write_text(text)
+    lock.manifest.with_name("survivors.toml").write_text(text)
 
 
 @pytest.fixture

@@ -93,9 +93,9 @@ class Source:
         return has_prime(text) or any(self.is_action(self.definitions[name].body, inside | names) for name in names)
 
 
-def read(folder: Path, module: str) -> Source:
-    """Read a module and the modules that it extends, if they are in the same folder."""
-    return parse(module_texts([folder]), module)
+def read(search_path: Iterable[Path], module: str) -> Source:
+    """Read a module and the modules that it extends, if they are on the search path."""
+    return parse(module_texts(search_path), module)
 
 
 def parse(texts: Mapping[str, str], module: str) -> Source:

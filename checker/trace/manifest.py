@@ -254,7 +254,11 @@ class Manifest:
 
     @property
     def trace_config(self) -> Path:
-        return self.modules / f"{self.trace_module}.cfg"
+        return self.file(f"{self.trace_module}.cfg")
+
+    def file(self, name: str) -> Path:
+        """The first module or configuration of this name on the search path; where it belongs if there is none."""
+        return next((folder / name for folder in self.search_path if (folder / name).is_file()), self.modules / name)
 
 
 _CausesFile = dict[str, bool | int | str | list[str | int] | dict[str, str | list[str] | dict[str, str | bool]]]
@@ -285,6 +289,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     trace_module: str | None = None
     spec: Spec | None = None
     split_by: str | None = None
+    default: bool = False
     extends: str | None = None
     also: tuple[str, ...] = ()
     modules: str = "."
@@ -310,9 +315,17 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     enabled: dict[str, Enabled] = {}
 
 
+def in_folder(specs: Path) -> list[Path]:
+    """The manifests in a directory of specs."""
+    beside = (path for path in specs.glob("*.toml") if path.stem not in ("mutants", "survivors"))
+    return sorted((*beside, *specs.glob("*/manifest.toml")))
+
+
 def find() -> Path:
-    """The manifest to use when neither the command line nor the run names one: the only one in ./spec."""
-    found = sorted(Path("spec").glob("*.toml"))
+    """The manifest to use if neither the command line nor the run names one: the default or only one in ./spec."""
+    found = in_folder(Path("spec"))
+    if len(found) > 1:
+        found = [path for path in found if path.is_file() and _tree(path).get("default")] or found
     if len(found) == 1:
         return found[0]
     if found:

@@ -41,12 +41,12 @@ def _name_faults(manifest: Manifest) -> Iterator[str]:
     for name, param in manifest.params.items():
         if param.domain not in manifest.domains:
             yield f"param.{name}: there is no domain {param.domain!r}; declare it"
-    module = manifest.modules / f"{manifest.trace_module}.tla"
+    module = manifest.file(f"{manifest.trace_module}.tla")
     for file in (module, manifest.trace_config) if manifest.spec is None else ():
         if not file.is_file():
             yield f"trace_module is {manifest.trace_module!r}, but there is no {file}"
     for suffix in (".tla", ".cfg") if manifest.explore is not None else ():
-        file = manifest.modules / f"{manifest.explore}{suffix}"
+        file = manifest.file(f"{manifest.explore}{suffix}")
         if not file.is_file():
             yield f"explore is {manifest.explore!r}, but there is no {file}"
 

@@ -1,8 +1,8 @@
 """Synthetic honest traces of the register protocol, as a run directory: what the checker's benchmark judges.
 
-No server runs here: three nodes act in lockstep, and every event is what spec/tla/Register.tla allows. It takes the
-fast path, takeovers by another coordinator, refusals, conditional writes and quorum reads, so a checker that accepts it
-has seen most branches. `python -m ci.bench.traces OUT --events 100000`
+No server runs here: three nodes act in lockstep, and every event is what spec/register/Register.tla allows. It takes
+the fast path, takeovers by another coordinator, refusals, conditional writes and quorum reads, so a checker that
+accepts it has seen most branches. `python -m ci.bench.traces OUT --events 100000`
 """
 
 import hashlib

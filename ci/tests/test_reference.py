@@ -58,7 +58,7 @@ def test_the_schema_finds_a_mistake_in_a_configuration(tree: dict[str, object]) 
         jsonschema.validate(tree, configuration.json_schema())
 
 
-@pytest.mark.parametrize("name", ["spec/register.toml", "checker/tests/toy/lock.toml"])
+@pytest.mark.parametrize("name", ["spec/register/manifest.toml", "checker/tests/toy/lock.toml"])
 def test_the_schema_accepts_a_manifest_but_no_unknown_key(name: str) -> None:
     tree = tomllib.loads((ROOT / name).read_text(encoding="utf-8"))
     validator = jsonschema.Draft202012Validator(manifest.json_schema())

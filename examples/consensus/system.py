@@ -31,7 +31,7 @@ class Consensus(System):
     workloads = (replace(WORKLOADS["register"], step=slowly),)
     faults = ("kill", "kill_all", "pause", "partition")
     options: Mapping[str, str] = {"bug": "none"}
-    manifest = "consensus.toml"
+    manifest = "manifest.toml"
     starts_in_order = True
 
     @property

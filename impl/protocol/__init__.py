@@ -1,1 +1,1 @@
-"""The pure core: the node's decisions, without I/O, clock or randomness. Mirrors spec/tla/Register.tla."""
+"""The pure core: the node's decisions, without I/O, clock or randomness. Mirrors spec/register/Register.tla."""

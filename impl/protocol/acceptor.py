@@ -1,4 +1,4 @@
-"""The acceptor of one register: pure steps, named as in spec/tla/Register.tla (Promise, Accept, Adopt, Report, Refuse).
+"""The acceptor of one register: pure steps, named as in Register.tla (Promise, Accept, Adopt, Report, Refuse).
 
 A step is `(register, message) -> Step`: the new register, whether the step was taken, and its trace event. The caller
 makes register and event durable together, and only then answers.

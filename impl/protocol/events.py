@@ -1,4 +1,4 @@
-"""The trace events of the register protocol: one struct per kind, named after the actions of spec/tla/Register.tla.
+"""The trace events of the register protocol: one struct per kind, named after the actions of Register.tla.
 
 These structs are the only definition of the trace format: `ci/reference/trace.py` generates `spec/trace.schema.json`
 and the list in `spec/README.md` from them. The constraints of their fields (`Meta`) are for that schema, and cost
@@ -444,7 +444,7 @@ class Respond(Event, frozen=True, tag="Respond", kw_only=True):
 
 
 class Guard(Event, frozen=True, tag="Guard", kw_only=True):
-    """A change has met the lock of a version, and was allowed or not. `spec/manifests/guards.toml` replays these.
+    """A change has met the lock of a version, and was allowed or not. `spec/retention/manifest.toml` replays these.
 
     It `removes` the version, or else asks for the retention in `mode` and `until_ms`. `quorum_time_ms` is the time that
     most clocks had reached.

@@ -7,7 +7,7 @@ small, and every node pings every other one, a ping carries all that its sender 
 
 A rumour replaces another one about the same node if its age is newer, or if the age is the same and the health worse.
 So views merge in any order, any number of times, to one result. Acceptors, quorums and reads never use this view (it is
-not in spec/tla/Register.tla): a wrong view costs time, and nothing else.
+not in spec/register/Register.tla): a wrong view costs time, and nothing else.
 """
 
 from collections.abc import Collection, Iterable

@@ -1,4 +1,4 @@
-"""Who is in the cluster, where each slot is, and how both change. Pure; spec/tla/Membership.tla.
+"""Who is in the cluster, where each slot is, and how both change. Pure; spec/membership/Membership.tla.
 
 Each change makes the next epoch. Operators change only what is wanted: nodes, weights, racks, replication. Slots follow
 in *moves*. During a move a slot has two replica sets, its source and its target, and every quorum is one of both. The

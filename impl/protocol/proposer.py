@@ -1,7 +1,7 @@
 """The coordinator's decisions in one attempt: counting replies, choosing what to propose, keeping the fast path. Pure.
 
 `impl/node/coordinator/coordinator.py` sends and waits. Spec: Prepare, Propose, Claim, Acknowledge, Read of
-spec/tla/Register.tla.
+spec/register/Register.tla.
 """
 
 from collections.abc import Mapping

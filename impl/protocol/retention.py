@@ -1,4 +1,4 @@
-"""Object lock: the lock of a version, and what it forbids. Pure; spec/tla/Locks.tla and Retention.tla.
+"""Object lock: the lock of a version, and what it forbids. Pure; spec/retention/Locks.tla and Retention.tla.
 
 The change function (`change.py`) asks these guards about the head that it changes. So no API can forget them, and no
 lock can be set between the check and the change.

@@ -1,4 +1,4 @@
-"""What to ship to the archive, what is known to be there, and what may be evicted. Pure; spec/tla/Tiering.tla.
+"""What to ship to the archive, what is known to be there, and what may be evicted. Pure; spec/tiering/Tiering.tla.
 
 For each path, the archive holds one object or none. Shipments are conditional: the archive must still hold what the
 sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition

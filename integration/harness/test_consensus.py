@@ -13,7 +13,7 @@ from integration.support.packages import ROOT, need
 
 TUTORIAL = (ROOT / "docs/tutorial/consensus.md").read_text(encoding="utf-8")
 MODEL, NEW_SPEC, FIRST_RUN, CORRECT, PLANTED = re.findall(r"^\.venv/bin/(.*)", TUTORIAL, re.MULTILINE)
-SOURCES = {"tla": "tla/Consensus.tla", "rust": "node.rs", "toml": "consensus.toml", "python": "system.py"}
+SOURCES = {"tla": "Consensus.tla", "rust": "node.rs", "toml": "manifest.toml", "python": "system.py"}
 
 
 @pytest.fixture(autouse=True)

@@ -138,10 +138,10 @@ def doubled(source: Behaviour, number: int) -> Corruption | None:
         return None
     behaviour = source.copy()
     entry = behaviour.entries[number]
-    twin = _twin(entry)
-    behaviour.entries.insert(number + 1, twin)
+    copy = _copy_of(entry)
+    behaviour.entries.insert(number + 1, copy)
     rules = {"Read": "causes", "Restart": "begins", "Collect": "causes"}
-    return Corruption(entry.kind, "doubled", "", behaviour, [twin], rule=rules.get(entry.kind, ""))
+    return Corruption(entry.kind, "doubled", "", behaviour, [copy], rule=rules.get(entry.kind, ""))
 
 
 def swapped(second_kind: str, source: Behaviour, number: int) -> Corruption | None:
@@ -189,12 +189,12 @@ def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None
         strangers = [other for other in of_its_node if other.kind not in may_cause]
         return corruption([strangers[0], *others], "causes", "may be caused by") if strangers else None
     names = may_cause[first.kind].values()
-    twins = [
+    copies = [
         other
         for other in of_its_node
         if other.kind == first.kind and any(other.fields[name] != first.fields[name] for name in names)
     ]
-    return corruption([twins[0], *others], "carries", "says") if twins else None
+    return corruption([copies[0], *others], "carries", "says") if copies else None
 
 
 def moved(source: Behaviour, number: int) -> Corruption | None:
@@ -318,7 +318,7 @@ def harmless(sources: Sequence[Behaviour]) -> list[tuple[str, Behaviour]]:
         for source in _with(sources, kind):
             number = source.of(kind)[0]
             behaviour = source.copy()
-            behaviour.entries.insert(number + 1, _twin(behaviour.entries[number]))
+            behaviour.entries.insert(number + 1, _copy_of(behaviour.entries[number]))
             found.append((f"{kind} doubled", behaviour))
     uncounted = [
         (source, number)
@@ -359,6 +359,6 @@ def _without(source: Behaviour, number: int) -> Behaviour:
     return behaviour
 
 
-def _twin(entry: Entry) -> Entry:
+def _copy_of(entry: Entry) -> Entry:
     """A copy of the event, just after it."""
     return Entry(entry.place + 0.5, entry.node, entry.incarnation, entry.kind, dict(entry.fields), list(entry.causes))

@@ -1,4 +1,4 @@
-"""Hand-written traces of nodes that lose a disk or a row, and recover: the events of spec/tla/Healing.tla.
+"""Hand-written traces of nodes that lose a disk or a row, and recover: the events of spec/register/Healing.tla.
 
 They are built like those in stories.py. The cluster has a fourth node, which is no replica, but must learn of a lost
 disk like any other.

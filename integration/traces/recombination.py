@@ -30,7 +30,7 @@ WITH_KILLS: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
 LATER: Final = 1e7  # more than the number of events in a run
 SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
-MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec" / "register.toml")
+MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec/register/manifest.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "FenceDisk", "Gather", "Notify", "Rejoin", "Back"))
 OF_LEASES: Final = frozenset(("Grant", "Recall"))
 """Only buckets have these, and most changes of them are honest, too. healing_forgeries.py breaks each rule."""
@@ -65,13 +65,13 @@ class Behaviour:
 
     def copy(self) -> "Behaviour":
         """A copy with its own entries."""
-        twins = {
+        copies = {
             id(old): Entry(old.place, old.node, old.incarnation, old.kind, dict(old.fields), [], old.id)
             for old in self.entries
         }
         for old in self.entries:
-            twins[id(old)].causes = [twins[id(cause)] for cause in old.causes]
-        return Behaviour(self.path, list(twins.values()))
+            copies[id(old)].causes = [copies[id(cause)] for cause in old.causes]
+        return Behaviour(self.path, list(copies.values()))
 
     def of(self, kind: str) -> list[int]:
         """The positions of the events of a kind."""

@@ -2,7 +2,7 @@
 
 A `Story` builds the behaviour of one path, event by event. It fills in what an event must record about the past, so
 that a test states only what matters to it. A test can override any field, and so write a false trace.
-spec/tla/Tiering.tla defines the events. The register's part is as short as possible: n1 claims, and proposes again
+spec/tiering/Tiering.tla defines the events. The register's part is as short as possible: n1 claims, and proposes again
 without a prepare.
 """
 

@@ -19,7 +19,7 @@ def test_decisions_about_locks_are_judged_by_the_spec(mutants: list[str], status
         "verify",
         str(run / "traces"),
         "--manifest",
-        "spec/manifests/guards.toml",
+        "spec/retention/manifest.toml",
         "--json",
     ]
     done = subprocess.run(command, capture_output=True, timeout=400, cwd=ROOT, check=False)

@@ -1,7 +1,7 @@
 """One linear order of a run's events is enough: the verdict is the same for each.
 
 A replay takes one linear extension of the causal order. That this loses nothing is a claim about the spec and the
-traces: events that are not ordered commute (spec/tla/PathTrace.tla). This is tested here on twenty runs.
+traces: events that are not ordered commute (spec/register/PathTrace.tla). This is tested here on twenty runs.
 """
 
 import dataclasses

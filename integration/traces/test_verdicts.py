@@ -201,7 +201,7 @@ def line_joined_with_the_next(run: Path) -> str:
 
 def other_schema_version(run: Path) -> str:
     file = change_line(run, 1, lambda line: line.replace('"schema":1', '"schema":2'))
-    return f"{file}:1: schema is 2, but spec/{MANIFEST.path.name} is for 1; use the checker and the manifest"
+    return f"{file}:1: schema is 2, but {MANIFEST.path.relative_to(ROOT)} is for 1; use the checker and the manifest"
 
 
 def hole(run: Path) -> str:
@@ -232,7 +232,7 @@ def line_of_another_node(run: Path) -> str:
 
 def unknown_event(run: Path) -> str:
     file = change_line(run, 9, lambda line: re.sub('"event":"[A-Za-z]+"', '"event":"Elect"', line))
-    return f"{file}:9: spec/{MANIFEST.path.name} knows no event 'Elect'; it knows "
+    return f"{file}:9: {MANIFEST.path.relative_to(ROOT)} knows no event 'Elect'; it knows "
 
 
 def missing_field(run: Path) -> str:

@@ -21,7 +21,7 @@ from integration.traces.recombination import MANIFEST, WITH_KILLS, behaviours, r
 
 pytestmark = pytest.mark.deep
 
-SURVIVORS = MANIFEST.path.parent / "twins" / "survivors.toml"
+SURVIVORS = MANIFEST.path.parent / "survivors.toml"
 TIMEOUT_S = 300.0
 EXPLAINED_SHARE_MAX = 0.05
 

@@ -1,4 +1,4 @@
-"""Our own specs: TLC checks each bounded model and refutes each twin, and no record of a long model is stale."""
+"""Our own specs: TLC checks each bounded model and refutes each spec mutant, and no record of a long model is stale."""
 
 from typing import Final
 
@@ -25,19 +25,23 @@ TIMEOUT_S: Final = 6 * 3600.0
         for bounded in suite.models
     ],
 )
-def test_a_model_holds_with_the_promised_number_of_states(bounded: model.Model) -> None:
+def test_a_model_holds_with_the_promised_number_of_states(bounded: model.BoundedModel) -> None:
     result = model.check_model(tlc.locate(), bounded, workers=1, timeout_s=TIMEOUT_S)
-    assert (result.fault, result.cannot) == (None, None), "\n".join(result.behaviour)
+    assert (result.problem, result.error) == (None, None), "\n".join(result.behaviour)
 
 
 @pytest.mark.gate
 @pytest.mark.parametrize(
-    ("suite", "twin"),
-    [pytest.param(suite, twin, id=f"{spec}-{twin.name}") for spec, suite in SUITES.items() for twin in suite.twins],
+    ("suite", "spec mutant"),
+    [
+        pytest.param(suite, mutant, id=f"{spec}-{mutant.name}")
+        for spec, suite in SUITES.items()
+        for mutant in suite.mutants
+    ],
 )
-def test_a_twin_is_refuted(suite: model.Suite, twin: model.SpecMutant) -> None:
-    result = model.check_mutant(tlc.locate(), suite.model(twin.model), twin, workers=1, timeout_s=TIMEOUT_S)
-    assert (result.fault, result.cannot) == (None, None)
+def test_a_spec_mutant_is_refuted(suite: model.Suite, mutant: model.SpecMutant) -> None:
+    result = model.check_mutant(tlc.locate(), suite.model(mutant.model), mutant, workers=1, timeout_s=TIMEOUT_S)
+    assert (result.problem, result.error) == (None, None)
 
 
 @pytest.mark.parametrize("spec", SUITES)
@@ -48,7 +52,7 @@ def test_each_long_model_has_a_recorded_run_that_is_not_stale(spec: str) -> None
 
 
 @pytest.mark.parametrize("spec", SUITES)
-def test_every_invariant_has_a_twin_that_breaks_it(spec: str) -> None:
+def test_every_invariant_has_a_spec_mutant_that_breaks_it(spec: str) -> None:
     assert SUITES[spec].unbroken() == []
 
 
@@ -60,9 +64,9 @@ def test_every_check_of_a_model_belongs_to_a_theorem(spec: str) -> None:
         assert all(check.endswith(("TypeOK", "Steps", "Spec")) for check in others), bounded.name
 
 
-def test_every_twin_changes_exactly_one_line() -> None:
-    for twin in (*REGISTER.twins, *SUITES["tiering"].twins):
-        assert twin.replace != twin.find and "\n" not in twin.replace, twin.name
+def test_every_spec_mutant_changes_exactly_one_line() -> None:
+    for mutant in (*REGISTER.mutants, *SUITES["tiering"].mutants):
+        assert mutant.replace != mutant.find and "\n" not in mutant.replace, mutant.name
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
@@ -70,7 +74,7 @@ def test_every_model_of_tiering_checks_every_invariant() -> None:
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:
-    promises = set(tla_source.read(SPECS / "tla", "RegisterPromises").definitions["Promises"].conjuncts)
+    promises = set(tla_source.read([SPECS / "register"], "RegisterPromises").definitions["Promises"].conjuncts)
     for bounded in REGISTER.models:
         if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps")):
             assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name

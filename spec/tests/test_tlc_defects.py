@@ -46,7 +46,7 @@ def test_random_behaviours_of_a_long_model_defer_no_except(trapped: tlc.Tool, na
 def test_the_model_that_defers_an_except_has_the_same_states_without_the_remedy() -> None:
     for tool in (tlc.locate(), replace(tlc.locate(), patch=None)):
         result = model.check_model(tool, LONG[DEFERRING], workers=1, timeout_s=3600)
-        assert (result.fault, result.cannot) == (None, None)
+        assert (result.problem, result.error) == (None, None)
 
 
 def test_no_long_model_checks_liveness() -> None:

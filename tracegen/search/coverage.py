@@ -1,6 +1,6 @@
 """Which actions and branches of the spec a swarm has reached, and which it has not.
 
-A branch is one value of a field that spec/register.toml lists in an action's `branches`.
+A branch is one value of a field that spec/register/manifest.toml lists in an action's `branches`.
 """
 
 import heapq

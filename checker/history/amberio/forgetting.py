@@ -1,9 +1,9 @@
 """What replicas forgot of each path, according to their traces: why a client may find nothing instead of a tombstone.
 
-A tombstone that every replica has may be forgotten (spec/tla/Healing.tla, Collect). Any later read is answered with
-generation 0, as if nothing had ever been there. That is as good as the tombstone if such a tombstone was forgotten;
-otherwise it is a fault. The next write continues above all generations forgotten in the path's slot, so it may skip
-some that nobody ever proposed.
+A tombstone that every replica has may be forgotten (spec/register/Healing.tla, Collect). Any later read is answered
+with generation 0, as if nothing had ever been there. That is as good as the tombstone if such a tombstone was
+forgotten; otherwise it is a fault. The next write continues above all generations forgotten in the path's slot, so it
+may skip some that nobody ever proposed.
 """
 
 from bisect import bisect_left, insort

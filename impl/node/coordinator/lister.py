@@ -11,7 +11,8 @@ For S3's lists, summaries stand in for the heads, at every node (impl/summary.py
 A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
 (`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
 If a replica does not report a path that others do, it has a deletion or nothing there, and is asked which. If nobody
-reports a path, nothing but a deletion can have been chosen: some node that answered would have it (spec/tla/Lists.tla).
+reports a path, nothing but a deletion can have been chosen: some node that answered would have it
+(spec/register/Lists.tla).
 """
 
 import asyncio

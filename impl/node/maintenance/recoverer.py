@@ -1,7 +1,7 @@
 """Recovers registers whose rows have rotted on this node's disk, as soon as they are found.
 
 Such a register is lost to this node: it neither promises, accepts nor reports there (impl/storage/registers.py), until
-it has taken over what the others have, as after a lost disk. Spec: Rejoin of spec/tla/Healing.tla.
+it has taken over what the others have, as after a lost disk. Spec: Rejoin of spec/register/Healing.tla.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """What each node does for a change of membership: it records the epoch, copies what it gains, and drops what it lost.
 
 A node begins a move with nothing of the slots that it gains. An old row would bring back what was deleted and forgotten
-while the slot was elsewhere. Spec: Drop, and the guard of Begin, in spec/tla/Membership.tla.
+while the slot was elsewhere. Spec: Drop, and the guard of Begin, in spec/membership/Membership.tla.
 """
 
 from collections.abc import Callable

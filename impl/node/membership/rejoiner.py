@@ -4,7 +4,7 @@ An acceptor that has forgotten its promises must not vote. First, every other no
 gave in its earlier life, and confirms that. From then on, whatever was decided with the help of those replies is on the
 disks of others. Then this node asks enough replicas to share one with each quorum that it was in for all paths that
 they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was decided there.
-Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/tla/Healing.tla.
+Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/register/Healing.tla.
 
 The node does not coordinate before all others have confirmed, and its replica refuses requests until it is back
 (replica.py).

@@ -1,4 +1,4 @@
-"""A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/tla/Membership.tla.
+"""A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/membership/Membership.tla.
 
 It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch for good. So whatever
 was or will be decided in an earlier epoch is on one of their disks. From them it takes

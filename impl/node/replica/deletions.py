@@ -1,4 +1,4 @@
-"""Reports to replicas which deletions a write quorum has accepted, so that lists can skip them (spec/tla/Lists.tla).
+"""Reports to replicas which deletions a write quorum has accepted, so that lists can skip them (Lists.tla).
 
 A deletion that one replica has accepted may not be chosen yet. A list that relied on that replica alone might show a
 path as deleted that a later read finds alive. What is chosen stays chosen, so the coordinator of a delete informs the

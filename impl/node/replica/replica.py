@@ -224,7 +224,7 @@ def refuse_if_behind(queries: Queries) -> None:
 
 
 async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> Rows:
-    """This node's part of a list, for itself or another node; raises NotReady (spec/tla/Lists.tla, Show)."""
+    """This node's part of a list, for itself or another node; raises NotReady (spec/register/Lists.tla, Show)."""
     refuse_if_behind(queries)
     if scan.may_pack:
         rows = await queries.scan_objects(scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads)

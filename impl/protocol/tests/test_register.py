@@ -1,7 +1,7 @@
 """The pure protocol as a whole: coordinators and acceptors under message loss, duplication, reordering and crashes.
 
 A seeded random walk plays the network: it may deliver any request ever sent, to any acceptor, any number of times, in
-any order, or never. Hypothesis draws the seeds. The invariants are those of spec/tla/RegisterPromises.tla.
+any order, or never. Hypothesis draws the seeds. The invariants are those of spec/register/RegisterPromises.tla.
 """
 
 import itertools

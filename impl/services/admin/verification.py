@@ -94,7 +94,7 @@ def _ever_members(run: Path) -> set[str]:
 
 
 async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> VerificationResult:
-    manifest = "spec/moves/manifest.toml" if members else "spec/register.toml"
+    manifest = "spec/membership/manifest.toml" if members else "spec/register/manifest.toml"
     described = {"id": "cluster", "manifest": manifest, "nodes": sorted(members), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
     command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")

@@ -2,8 +2,8 @@
 
 A row has a checksum of its path, one of all columns but the body, one of the body, and one each of the head and the
 summary as lists read them (scans.py). Every load verifies what it uses. A register whose row has changed is lost to
-this node, which must not vote on what is left of it: spec/tla/Healing.tla, Rejoin. Only the summary is a mere copy: if
-it has changed, lists read the head.
+this node, which must not vote on what is left of it: spec/register/Healing.tla, Rejoin. Only the summary is a mere
+copy: if it has changed, lists read the head.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -7,7 +7,7 @@ docs/internals/decisions.md, 9, lists what else is about Amberio.
 
 from typing import Final
 
-MANIFEST_NAME: Final = "spec/register.toml"
+MANIFEST_NAME: Final = "spec/register/manifest.toml"
 """The manifest of its traces as run.json names it: relative, so that a run can be judged on another machine."""
-MEMBERSHIP_MANIFEST_NAME: Final = "spec/moves/manifest.toml"
+MEMBERSHIP_MANIFEST_NAME: Final = "spec/membership/manifest.toml"
 """The same for a run in which the membership changes."""

@@ -1,4 +1,4 @@
-"""Checks the promises of spec/tla/Outbox.tla: a webhook and a second bucket get every version of a bucket, in order.
+"""Checks the promises of spec/outbox/Outbox.tla: a webhook and a second bucket get every version of a bucket, in order.
 
 The versions that the source lists in the end are the truth, so writes that were never answered count, too.
 """

@@ -1,4 +1,4 @@
-"""Tries every way to get rid of a locked version. Checks the promises of spec/tla/Retention.tla by the true time."""
+"""Tries every way to get rid of a locked version. Checks the promises of Retention.tla by the true time."""
 
 import asyncio
 from datetime import UTC, datetime

@@ -14,7 +14,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.drive import WalkStep, mismatches
 
-SPEC: Final = specs() / "tla"
+SPEC: Final = specs() / "register"
 MODULE: Final = "RegisterWalk"
 LENGTH: Final = 60
 SHORT_COUNT_MAX: Final = 100
@@ -31,9 +31,10 @@ def walk(count: int, seed: int) -> Iterator[list[WalkStep]]:
     try:
         outcome = run(
             locate(),
-            SPEC / f"{MODULE}.tla",
-            SPEC / f"{MODULE}.cfg",
+            SPEC / "models" / f"{MODULE}.tla",
+            SPEC / "models" / f"{MODULE}.cfg",
             workers=1,
+            libraries=[SPEC],
             heap_mb=1024,
             is_short=count <= SHORT_COUNT_MAX,
             timeout_s=None,

@@ -1,6 +1,6 @@
 """Replays behaviours from TLC on the server's own acceptors, proposer and storage, and compares the states.
 
-A behaviour is a list of steps of spec/tla/RegisterWalk.tla. Each step calls the function of that name in
+A behaviour is a list of steps of spec/register/models/RegisterWalk.tla. Each step calls the function of that name in
 `impl/protocol`, on one register store per replica over a simulated disk; then the durable state of every replica must
 equal the spec's. A restart cuts the power and opens the store again. The answers that a coordinator has received are
 kept here, as in the spec's `reply`: the last one of each replica, lost at a restart.

@@ -31,7 +31,7 @@ from tracegen.systems.amberio.watch.reached import Reached, reached_in
 from tracegen.systems.amberio.watch.register import Register
 from tracegen.systems.amberio.watch.tiering import Tiering
 
-MANIFEST: Final = "spec/moves/manifest.toml"
+MANIFEST: Final = "spec/membership/manifest.toml"
 """It extends the register's, so it has every kind of event."""
 _DETAILS: Final = re.compile(r"(?<! ): .*")
 """The values that follow a false conjunct."""

@@ -1,11 +1,11 @@
-"""Heads as defined in spec/tla/Heads.tla, and the effect of operations on them: Holds, Outcome, Apply. Pure."""
+"""Heads as defined in spec/register/Heads.tla, and the effect of operations on them: Holds, Outcome, Apply. Pure."""
 
 from typing import Final
 
 from checker.trace.pack import Record
 
 RECENT_MAX: Final = 16
-"""How many write ids a head remembers: RecentMax in spec/tla/PathTrace.cfg."""
+"""How many write ids a head remembers: RecentMax in spec/register/PathTrace.cfg."""
 NULL_VERSION: Final = 0
 
 Version = tuple[int, bool, str | None]

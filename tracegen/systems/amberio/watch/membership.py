@@ -1,4 +1,4 @@
-"""The rules of spec/tla/MembershipTrace.tla for one path, if the membership has changed.
+"""The rules of spec/membership/MembershipTrace.tla for one path, if the membership has changed.
 
 Each node counts quorums by the epoch that it is in. These rules check that. Then the register gets a replica set for
 just this event, so that its own rules check all the rest.

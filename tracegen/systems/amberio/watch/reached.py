@@ -10,7 +10,7 @@ from typing import Any, Final
 from checker.trace.pack import Record, kind_of
 
 Reached = tuple[str, ...]
-"""An action, the values of its branch fields in the order of spec/register.toml, and the class of the state before."""
+"""An action, the values of its branch fields in the order of the manifest, and the class of the state before."""
 
 NONE, OWN, OTHER = "none", "own", "other"
 

@@ -1,4 +1,4 @@
-"""Checks the shards on simulated disks against what spec/striping/StripingMC.tla promises.
+"""Checks the shards on simulated disks against what spec/striping/models/StripingMC.tla promises.
 
 - When a write is acknowledged, each of its stripes would survive a power cut of all machines, and the loss of any one.
 - No deletion of a shard makes a stripe undecodable that a replica's head names.
