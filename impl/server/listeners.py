@@ -30,7 +30,7 @@ from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import PREFIX
 from impl.api.monitoring.health import LIVE, READY, HealthApi
-from impl.api.monitoring.metrics import METRICS, HttpMetrics
+from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
 from impl.api.native.api import HEALTH
 from impl.api.s3.api import PATTERN
 from impl.background import Job
@@ -69,7 +69,7 @@ class SocketListeners(Job):
         self._random = random
         self._http_server = http_server
         self._metrics = HttpMetrics(settings.logging.access_every)
-        self._grpc_metrics = GrpcMetrics()
+        self._grpc_metrics = GrpcMetrics((), ())
         self._frontends: list[Frontend] = []
         self._for_clients: Listener
         self._draining: list[Callable[[float], Awaitable[None]]] = []
@@ -145,6 +145,7 @@ class SocketListeners(Job):
 
     def collect(self) -> Iterator[Metric]:
         yield from self._metrics.collect()
+        yield from frontend_metrics(self._frontends[-1])  # that of the clients
         yield from self._grpc_metrics.collect()
 
     def _client_router(self, server: Server, routes: tuple[Route, ...]) -> Router:
@@ -158,7 +159,6 @@ class SocketListeners(Job):
             request_id_prefix=f"{me.node_id}-{runtime.node.incarnation}-",
             proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
         )
-        metrics.watch(frontend)
         register = self._reloads.register
         register("access log", lambda new: new.logging.access_every, metrics.log_every, ("logging.access_every",))
         limits = tuple(f"limits.{name}" for name in (*HttpLimits.__struct_fields__, "lame_duck_s", "drain_s"))
@@ -221,7 +221,8 @@ class SocketListeners(Job):
             from impl.api.grpc.server import GrpcServer
         (s3,) = (route for route in routes if route.pattern == PATTERN)
         account_of = partial(_account_of, server.services.verifier, self._clock)
-        grpc = GrpcServer(self._settings.grpc, frontend, s3, server.health.is_ready, self._grpc_metrics, account_of)
+        grpc = GrpcServer(self._settings.grpc, frontend, s3, server.health.is_ready, account_of)
+        self._grpc_metrics = grpc.metrics
         self._draining.append(grpc.stop)
         self._closing.push_async_callback(grpc.stop, 0)
         await grpc.start()

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Iterator
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from impl import background, metrics
-from impl.background import BackgroundTask, task_metrics
+from impl.background import BackgroundTask, JobGroup, task_metrics
 from impl.errors import InternalError
 from impl.tests.moved import assert_moved
 
@@ -126,3 +126,16 @@ def counted(*tasks: BackgroundTask) -> Iterator[tuple[str, float]]:
         for sample in family.samples:
             assert sample.labels == {"task": "tidying"}
             yield sample.name, sample.value
+
+
+def test_jobs_start_in_order_and_all_close_in_reverse_even_if_one_fails() -> None:
+    jobs = Mock()
+    for job in (jobs.first, jobs.disabled, jobs.last):
+        job.close = AsyncMock()
+    jobs.last.close.side_effect = InternalError("cannot close")
+    group = JobGroup(jobs.first, JobGroup(jobs.disabled, is_enabled=False), None, jobs.last)
+    group.start()
+    with pytest.raises(InternalError):
+        asyncio.run(group.close())
+    calls = [name for name, _, _ in jobs.mock_calls]
+    assert calls == ["first.start", "last.start", "last.close", "disabled.close", "first.close"]

@@ -92,7 +92,7 @@ def test_an_old_copy_that_no_node_could_recognise_at_its_start_stops_once_one_ca
         wait_until(lambda: is_answered(nodes, "n2"))
         nodes.start("n3")
         assert trusting.wait(WAIT_S) == 1
-        assert "it is an old copy, put back" in nodes.log("n2")
+        assert "it was rolled back" in nodes.log("n2")
     with running_alone(nodes, "n2"):
         wait_for_health_text(nodes, "n2", "waits for n1")
 

@@ -10,11 +10,11 @@ from impl import metrics
 
 
 class GrpcMetrics(Collector):
-    """Counts finished calls. The server sets `calls` and `connections` to those that are open."""
+    """Counts finished calls. `calls` and `connections` are those that are open."""
 
-    def __init__(self) -> None:
-        self.calls: Sized = ()
-        self.connections: Sized = ()
+    def __init__(self, calls: Sized, connections: Sized) -> None:
+        self.calls = calls
+        self.connections = connections
         self._times = defaultdict[tuple[str, str], metrics.Distribution](metrics.GRPC_CALL_SECONDS.series)
 
     def count(self, method: str, code: str, latency_s: float) -> None:

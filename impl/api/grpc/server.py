@@ -47,12 +47,10 @@ class GrpcServer:
         frontend: Frontend,
         s3: Route,
         is_ready: Callable[[], bool],
-        metrics: GrpcMetrics,
         account_of: Callable[[Mapping[str, str]], Awaitable[str]],
     ) -> None:
         self._account_of = account_of
         self._frontend = frontend
-        self._metrics = metrics
         self._running: set[asyncio.Task[tuple[grpc.StatusCode, str]]] = set()
         self._server = grpc.aio.server(options=tuple(_options(settings, frontend).items()))
         self._relays = Relays(frontend, self._server.add_insecure_port(f"{LOOPBACK}:0"))
@@ -68,7 +66,7 @@ class GrpcServer:
         self._add(standard.HEALTH.full_name, standard.HEALTH, health, reserved)
         for name in (standard.REFLECTION.full_name, standard.REFLECTION_V1):
             self._add(name, standard.REFLECTION, {"ServerReflectionInfo": standard.reflect}, reserved)
-        metrics.calls, metrics.connections = ordinary.in_progress, self._relays.by_peer
+        self.metrics = GrpcMetrics(ordinary.in_progress, self._relays.by_peer)
 
     async def start(self) -> None:
         """Serve from now on."""
@@ -132,7 +130,7 @@ class GrpcServer:
             details = str(refused)
         finally:
             call.leave()
-        self._metrics.count(call.name, code.name, self._frontend.clock.monotonic_s() - began_s)
+        self.metrics.count(call.name, code.name, self._frontend.clock.monotonic_s() - began_s)
         return code, details
 
 

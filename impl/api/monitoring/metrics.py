@@ -49,7 +49,6 @@ class HttpMetrics(Collector):
     """Counts answered requests. Logs failed and slow ones, and every `log_every`-th (0: no others)."""
 
     def __init__(self, log_every: int = 0) -> None:
-        self._frontend: Frontend | None = None
         self.log_every(log_every)
         self._series: dict[tuple[str, int], Series] = {}
         self._errors: dict[tuple[str, str], int] = {}
@@ -57,10 +56,6 @@ class HttpMetrics(Collector):
     def log_every(self, count: int) -> None:
         """From now on, log every `count`-th request; 0: only failed and slow ones."""
         self._log_every = self._until_log = count
-
-    def watch(self, frontend: Frontend) -> None:
-        """Also report the open connections and requests of this frontend."""
-        self._frontend = frontend
 
     def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None:
         """Record a finished request (`Observer` of the HTTP layer)."""
@@ -108,13 +103,14 @@ class HttpMetrics(Collector):
         yield metrics.HTTP_RECEIVED_BYTES.by(received)
         yield metrics.HTTP_SENT_BYTES.by(sent)
         yield metrics.S3_ERRORS.by(self._errors)
-        if self._frontend is not None:
-            open_connections = len(self._frontend.connections)
-            yield metrics.HTTP_IN_FLIGHT.of(self._frontend.in_flight)
-            unread_bytes = self._frontend.unread.bytes
-            yield metrics.HTTP_UNREAD_BYTES.of(unread_bytes)
-            yield metrics.DOCUMENT_BYTES.of(self._frontend.documents.held_bytes)
-            yield metrics.HTTP_CONNECTIONS.of(open_connections)
+
+
+def frontend_metrics(frontend: Frontend) -> Iterator[Metric]:
+    """The open connections and requests of a frontend."""
+    yield metrics.HTTP_IN_FLIGHT.of(frontend.in_flight)
+    yield metrics.HTTP_UNREAD_BYTES.of(frontend.unread.bytes)
+    yield metrics.DOCUMENT_BYTES.of(frontend.documents.held_bytes)
+    yield metrics.HTTP_CONNECTIONS.of(len(frontend.connections))
 
 
 class ProcessMetrics(Job):

@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import cast
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -16,7 +17,7 @@ from impl.api.http.frontend import Frontend
 from impl.api.http.listener import Listener, ServerName, listen
 from impl.api.http.router import Router, Upgrade
 from impl.api.http.routes import Route
-from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, metrics_route
+from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics, metrics_route
 from impl.api.native.api import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
 from impl.config.limits import HttpLimits
@@ -137,7 +138,8 @@ async def serving(
     """
     node, clock = NodeDouble(), TestClock()
     api, metrics = services_over(node).native, HttpMetrics()
-    routes = (*api.routes(), metrics_route((metrics, ProcessMetrics(RealClock()))))
+    gauges = Mock(spec=["collect"], collect=lambda: frontend_metrics(frontend))
+    routes = (*api.routes(), metrics_route((metrics, gauges, ProcessMetrics(RealClock()))))
     if operation is not None:
         routes = (Route("/.*", {"GET": operation, "PUT": operation}),)
     frontend = Frontend(
@@ -148,7 +150,6 @@ async def serving(
         before_bytes=before_bytes,
         request_id_prefix="n1-7-",
     )
-    metrics.watch(frontend)
     router = Router(routes, frontend, upgrades=upgrades, vital=(HEALTH,))
     listener = await listen(router, cast(ServerName, http_server), "127.0.0.1", 0, tls=tls)
     try:
