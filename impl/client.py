@@ -34,7 +34,7 @@ class ClientRequest(msgspec.Struct):
     """A request to which its client has given an id, for traces. Tasks that it has started may outlive it."""
 
     id: str
-    is_answered: bool = False
+    is_finished: bool = False
 
 
 CLIENT_REQUEST: Final[ContextVar[ClientRequest | None]] = ContextVar("client_request", default=None)

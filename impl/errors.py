@@ -223,13 +223,13 @@ class NotReady(AmberioError):
 
 
 class RegisterLost(NotReady):
-    """The row of this path has rotted on this node's disk; nothing was done. It is recovered from other replicas.
+    """The row of this path is corrupt on this node's disk; nothing was done. It is recovered from other replicas.
 
     No ballot of a higher round than `promised_round` was ever promised there.
     """
 
     def __init__(self, path: str, promised_round: int) -> None:
-        super().__init__(f"the row of {path!r} has rotted on the disk here, and is recovered from other replicas")
+        super().__init__(f"the row of {path!r} is corrupt on the disk here, and is recovered from other replicas")
         self.promised_round = promised_round
 
 
@@ -241,7 +241,7 @@ class LogUnavailable(NotReady):
 
 
 class LogGap(NotReady):
-    """The log, the archive and this node do not tell one story without a gap; nothing was done."""
+    """The log, the archive and this node do not form one history without a gap; nothing was done."""
 
     code = "LogGap"
     remedy = "Put back what was lost, or continue from the archive ([log tier](log-tier.md#when-something-is-lost))."
@@ -299,7 +299,7 @@ class DiskFull(AmberioError):
     """The disks of too many replicas are full; nothing was written."""
 
     code, status, outcome = "DiskFull", 507, "failed"
-    remedy = "Make room, or delete objects; writes then work again without a restart."
+    remedy = "Free some space, or delete objects; writes then work again without a restart."
 
 
 class DiskFailed(AmberioError):
@@ -429,7 +429,7 @@ class ArchiveCorrupted(ArchiveError):
 
 
 class ArchiveRefused(ArchiveError):
-    """The archive refuses permanently: wrong credentials, no such bucket, no room. Nothing was done.
+    """The archive refuses permanently: wrong credentials, no such bucket, no space. Nothing was done.
 
     An operator must act.
     """
@@ -449,7 +449,7 @@ class ConfigError(AmberioError):
 
 
 class Damaged(ConfigError):
-    """So much of a disk has rotted that its node has lost everything on it."""
+    """So much of a disk is corrupt that its node has lost everything on it."""
 
 
 class RegistryUnavailable(AmberioError):

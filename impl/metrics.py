@@ -184,7 +184,7 @@ REGISTERS_RECOVERED: Final = Counter("amberio_registers_recovered", "Lost regist
 # -- disks, and the parts of large bodies
 
 DISK_UP: Final = Gauge("amberio_disk_up", "1 if the disk is in service, 0 if it has failed.", ("disk",))
-DISK_FULL: Final = Gauge("amberio_disk_full", "1 if the disk has no room for writes, else 0.", ("disk",))
+DISK_FULL: Final = Gauge("amberio_disk_full", "1 if the disk has no space for writes, else 0.", ("disk",))
 DISK_SIZE_BYTES: Final = Gauge("amberio_disk_size_bytes", "Size of the disk's file system.", ("disk",))
 DISK_FREE_BYTES: Final = Gauge("amberio_disk_free_bytes", "Free space on the disk's file system.", ("disk",))
 DISK_SLOTS: Final = Gauge("amberio_disk_slots", "Slots whose data the disk holds.", ("disk",))
@@ -290,9 +290,9 @@ DELIVERIES: Final = Counter(
     "Notifications and replicated changes: `delivered`, `retried`, `refused` for good, or `dropped` with their rule.",
     ("target", "outcome"),
 )
-UNDELIVERED: Final = Gauge("amberio_undelivered", "Changes that a target is owed by the whole cluster.", ("target",))
+UNDELIVERED: Final = Gauge("amberio_undelivered", "Changes pending for a target, in the whole cluster.", ("target",))
 UNDELIVERED_OLDEST_SECONDS: Final = Gauge(
-    "amberio_undelivered_oldest_seconds", "The age of the oldest change that a target is owed.", ("target",)
+    "amberio_undelivered_oldest_seconds", "The age of the oldest change that is pending for a target.", ("target",)
 )
 REPLICATED_BYTES: Final = Counter("amberio_replicated_bytes", "Bytes of bodies copied to other stores.", ("target",))
 ACCESS_LOG_RECORDS: Final = Counter(
@@ -435,7 +435,7 @@ LOG_POOL_HIT_RATE: Final = Gauge(
     "The share of page accesses that were served from memory, since the hot tier was opened.",
 )
 LOG_POOL_BYTES: Final = Gauge("amberio_storage_buffer_pool_size_bytes", "Pages of the hot tier in memory.")
-LOG_POOL_EVICTIONS: Final = Counter("amberio_storage_buffer_pool_evictions", "Pages that made room for others.")
+LOG_POOL_EVICTIONS: Final = Counter("amberio_storage_buffer_pool_evictions", "Pages that were evicted for others.")
 LOG_WAL_SEGMENTS: Final = Gauge("amberio_storage_wal_segments", "Segment files of the hot tier's write-ahead log.")
 LOG_WAL_BYTES: Final = Gauge("amberio_storage_wal_size_bytes", "The size of the hot tier's write-ahead log.")
 LOG_RECOVERY_SECONDS: Final = Gauge(

@@ -28,7 +28,7 @@ JSON_VALUE_BYTES: Final = 80
 """The memory of a decoded value or name beyond its characters: a small CPython object and the reference to it."""
 LISTING_BYTES: Final = 4 * 1024 * 1024
 """An estimate for a page of a listing: 1,000 entries with long keys and metadata."""
-PARSED_AT_ONCE_BYTES: Final = 8 * 1024
+INLINE_PARSE_BYTES_MAX: Final = 8 * 1024
 """The largest XML document or form that is parsed on the event loop, which takes a few milliseconds."""
 PARSING_MAX: Final = 16
 """The principals that may have a larger one queued for the parser's thread, each of them one."""
@@ -165,7 +165,7 @@ async def reserve_decoded(document: bytes) -> None:
 
 async def parsed(document: bytes, parse: Callable[[bytes], T]) -> T:
     """Parse a document with Python code; a large one in a thread, at which principals take turns. Raises Overloaded."""
-    if len(document) <= PARSED_AT_ONCE_BYTES:
+    if len(document) <= INLINE_PARSE_BYTES_MAX:
         return parse(document)
     with ExitStack() as held:
         if (scope := SCOPE.get()) is not None:

@@ -52,7 +52,7 @@ class Tracer(Protocol):
         ...
 
     def touch(self, path: str, found: Register | None) -> None:
-        """Record how this incarnation found the register, before its first event on it; None if its row had rotted."""
+        """Record how this incarnation found the register, before its first event on it; None if its row was corrupt."""
         ...
 
     def flush(self) -> None: ...
@@ -120,7 +120,7 @@ class FileTrace:
 
     def emit(self, event: events.TraceEvent) -> str:
         encoded = _encode(event)
-        if (request := CLIENT_REQUEST.get()) and not request.is_answered and isinstance(event, events.OF_REQUESTS):
+        if (request := CLIENT_REQUEST.get()) and not request.is_finished and isinstance(event, events.OF_REQUESTS):
             encoded = b'{"request":%b,%b' % (_encode(request.id), encoded[1:])
         event_id = self._writer.add(encoded, self._now_ms())
         if (on_event := ON_EVENT.get()) is not None:

@@ -90,7 +90,7 @@ TRANSIENT: Final = (
     MetadataRetrievalError,
     TokenRetrievalError,
 )
-"""What botocore raises when there is no answer; its other errors are configuration faults."""
+"""What botocore raises when there is no answer; its other errors are configuration errors."""
 
 BY_ERRNO: Final[Mapping[int, type[ArchiveError]]] = {
     **dict.fromkeys((errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL, errno.EFBIG, errno.EISDIR), ObjectRefused),
@@ -115,11 +115,11 @@ def as_archive_error(error: ClientError | BotoCoreError, what: str) -> AmberioEr
         return ArchiveCorrupted(f"{what}: {error}")
     if isinstance(error, TRANSIENT):
         return ArchiveUnavailable(f"{what}: {error}")
-    return ArchiveRefused(f"{what}: {error}; look at the archive's settings")
+    return ArchiveRefused(f"{what}: {error}; check the archive's settings")
 
 
-def _of_response(answer: Mapping[str, Any], what: str, operation: str) -> AmberioError:
-    error_body, metadata = answer.get("Error", {}), answer.get("ResponseMetadata", {})
+def _of_response(response: Mapping[str, Any], what: str, operation: str) -> AmberioError:
+    error_body, metadata = response.get("Error", {}), response.get("ResponseMetadata", {})
     code, status = str(error_body.get("Code", "")), int(metadata.get("HTTPStatusCode", 500))
     kind = BY_CODE.get(code) or BY_STATUS.get(status) or (ArchiveUnavailable if status >= 500 else ArchiveRefused)
     if (operation, code) == ("CompleteMultipartUpload", "NoSuchKey"):
@@ -133,5 +133,5 @@ def _of_response(answer: Mapping[str, Any], what: str, operation: str) -> Amberi
     if kind is ObjectRefused:
         return ObjectRefused(f"{text}; the archive takes others")
     if kind is ArchiveRefused:
-        return ArchiveRefused(f"{text}; look at the archive's settings, and at the rights of its keys")
+        return ArchiveRefused(f"{text}; check the archive's settings, and the rights of its keys")
     return kind(text)

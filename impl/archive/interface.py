@@ -24,12 +24,12 @@ PAGE_MAX: Final = 1000
 DIGEST_NAME: Final = "amberio-sha256"
 """The metadata name under which a bucket stores an object's SHA-256. Reserved: callers cannot use it."""
 METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64
-"""Names and values together; S3 has room for 2048 bytes."""
+"""Names and values together; S3 has space for 2048 bytes."""
 CONTENT_TYPE: Final = "application/octet-stream"
 HEADERS: Final = ("content-encoding", "content-disposition", "content-language", "cache-control", "expires")
 """The headers that an object may have besides its content type; S3 has a field for each."""
 HEADERS_BYTES_MAX: Final = 4096
-"""Their names and values together; S3 has room for 8 KiB of headers in a request."""
+"""Their names and values together; S3 has space for 8 KiB of headers in a request."""
 
 Body = bytes | AsyncIterable[bytes]
 NO_METADATA: Final[Mapping[str, str]] = {}

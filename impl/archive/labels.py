@@ -146,7 +146,7 @@ def attributes(about: ArchivedObject) -> Attributes:
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:
-    """Add it if every archive accepts it and there is room."""
+    """Add it if every archive accepts it and there is space."""
     try:
         check_metadata(CONTENT_TYPE, {**metadata, name: value})
     except InvalidArgument:

@@ -194,20 +194,20 @@ class RemoteArchive:
             return await self._requests.ask("complete_upload", complete)
         except NotInArchive as error:
             raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
-        except InDoubt as doubt:
+        except InDoubt as in_doubt:
             # equal bytes do not prove who wrote them, and a condition exists to tell writers apart
             if condition != ALWAYS or DIGEST_NAME not in label.metadata:
                 raise
-            return await self._is_there_after_all(key, reading.size_bytes, label, doubt)
+            return await self._is_there_after_all(key, reading.size_bytes, label, in_doubt)
 
-    async def _is_there_after_all(self, key: str, size_bytes: int, label: ObjectLabel, doubt: InDoubt) -> str:
+    async def _is_there_after_all(self, key: str, size_bytes: int, label: ObjectLabel, in_doubt: InDoubt) -> str:
         """Return the object's etag if it is exactly what was to be written: an earlier attempt has completed it."""
         try:
             there = await self._requests.ask("head_object", partial(self._bucket.head_object, key))
         except ArchiveError:
-            raise doubt from None
+            raise in_doubt from None
         if (there.size_bytes, there.content_type, there.metadata) != (size_bytes, label.content_type, label.metadata):
-            raise doubt
+            raise in_doubt
         return there.etag
 
     async def _abort(self, key: str, upload: str) -> None:
@@ -240,9 +240,9 @@ class RemoteArchive:
                 _, piece = await self._get_object(about.key, at, min(stop, at + self._limits.part_bytes), about.etag)
             except NotInArchive:
                 raise ArchiveChanged(f"{about.key} was deleted while it was read") from None
-        if reading.fault() is not None:
+        if reading.mismatch() is not None:
             self.metrics.corrupted += 1
-            raise ArchiveCorrupted(f"{about.key} in the archive: {reading.fault()}")
+            raise ArchiveCorrupted(f"{about.key} in the archive: {reading.mismatch()}")
         if piece:
             yield piece
 
@@ -255,13 +255,13 @@ class RemoteArchive:
         return await asyncio.get_running_loop().run_in_executor(self._threads, reading.take, piece)
 
     def _check_put(self, reading: "_Reading") -> None:
-        fault = reading.fault()
-        if fault is None:
+        mismatch = reading.mismatch()
+        if mismatch is None:
             return
         if reading.is_of_another_size:
-            raise BodyCutShort(f"the body for {reading.key}: {fault}; nothing was written")
+            raise BodyCutShort(f"the body for {reading.key}: {mismatch}; nothing was written")
         self.metrics.corrupted += 1
-        raise ArchiveCorrupted(f"the body for {reading.key}: {fault}; nothing was written")
+        raise ArchiveCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
 
 
 class _Reading:
@@ -285,7 +285,7 @@ class _Reading:
     def is_of_another_size(self) -> bool:
         return self._wanted_bytes is not None and self.size_bytes != self._wanted_bytes
 
-    def fault(self) -> str | None:
+    def mismatch(self) -> str | None:
         """What is wrong with the whole body, or None."""
         if self.is_of_another_size:
             return f"it has {self.size_bytes} bytes, and {self._wanted_bytes} were promised"

@@ -71,24 +71,24 @@ class ArchiveRequests:
         Raises the last attempt's error. But if any attempt of a write got no answer, raises ArchiveUnavailable, or
         InDoubt if the bucket has answered since.
         """
-        doubt: ArchiveUnavailable | None = None
+        in_doubt: ArchiveUnavailable | None = None
         attempt = 0
         while True:
             attempt += 1
             try:
                 response = await self._in_turn(operation, request)
             except _NotSent as why:
-                raise (doubt or why.error) from None
+                raise (in_doubt or why.error) from None
             except (ArchiveUnavailable, ArchiveThrottled, ArchiveCorrupted) as error:
                 if operation in WRITES and isinstance(error, ArchiveUnavailable):
-                    doubt = error
+                    in_doubt = error
                 wait_s = self._wait_s(attempt, error)
                 if wait_s is None:
-                    if doubt is None or doubt is error:
+                    if in_doubt is None or in_doubt is error:
                         raise
-                    raise doubt from error
+                    raise in_doubt from error
             except AmberioError as error:
-                if doubt is not None:
+                if in_doubt is not None:
                     raise InDoubt(f"{operation} may have been done, and now: {error}") from error
                 raise
             else:
@@ -140,11 +140,11 @@ class ArchiveRequests:
             raise
         finally:
             now_s = self._clock.monotonic_s()
-            self._breaker.settle(permit, now_s, is_alive=is_alive)
+            self._breaker.report(permit, now_s, is_alive=is_alive)
             self.metrics.opened = self._breaker.opened
             self.metrics.record(operation, outcome, now_s - began_s)
             if is_alive and outcome != ArchiveThrottled.code:
-                self._budget.answered()
+                self._budget.refill()
         return response
 
     async def _in_time(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:

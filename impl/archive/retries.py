@@ -55,7 +55,7 @@ class RetryBudget:
         self.left -= 1
         return True
 
-    def answered(self) -> None:
+    def refill(self) -> None:
         self.left = min(self.left + self._limits.retries_per_response, float(self._limits.retry_budget))
 
 
@@ -76,14 +76,14 @@ class Breaker:
         self.opened = 0
 
     def admit(self, now_s: float) -> int | None:
-        """Return a permit to send one request, which must be settled; None if the request must not be sent."""
+        """A permit to send one request, to be passed to `report`; None if the request must not be sent."""
         if self.state == "closed":
             return self._permit
         if self.state == "half-open" or now_s < self._until_s:
             return None
         return self._change("half-open")
 
-    def settle(self, permit: int, now_s: float, *, is_alive: bool | None) -> None:
+    def report(self, permit: int, now_s: float, *, is_alive: bool | None) -> None:
         """Report a permitted request's result: the archive answered (even with an error), did not, or None: unknown."""
         if permit != self._permit:
             return

@@ -195,7 +195,7 @@ class S3Bucket:
         try:
             await self._call("head_bucket", {})
         except NotInArchive:
-            raise ArchiveRefused(f"there is no bucket {self._name}; look at the archive's settings") from None
+            raise ArchiveRefused(f"there is no bucket {self._name}; check the archive's settings") from None
 
     async def _call(
         self, operation: str, given: Mapping[str, Any], missing: type[AmberioError] = NotInArchive
@@ -249,23 +249,27 @@ def _conditions(condition: ArchiveCondition) -> dict[str, str]:
     return {**given, "IfNoneMatch": "*"} if condition.if_absent else given
 
 
-def _archived(key: str, answer: Response) -> ArchivedObject:
+def _archived(key: str, response: Response) -> ArchivedObject:
     # for a range, Content-Range ends with the size of the whole object
-    size = str(answer.get("ContentRange", answer["ContentLength"])).rpartition("/")[2]
+    size = str(response.get("ContentRange", response["ContentLength"])).rpartition("/")[2]
     return ArchivedObject(
         key,
         int(size),
-        _etag(answer),
-        _ms(answer["LastModified"]),
-        answer.get("ContentType", CONTENT_TYPE),
-        dict(answer.get("Metadata", {})),
+        _etag(response),
+        _ms(response["LastModified"]),
+        response.get("ContentType", CONTENT_TYPE),
+        dict(response.get("Metadata", {})),
         None,
-        {name: answer[field] for name, field in (*_FIELDS.items(), ("expires", "ExpiresString")) if answer.get(field)},
+        {
+            name: response[field]
+            for name, field in (*_FIELDS.items(), ("expires", "ExpiresString"))
+            if response.get(field)
+        },
     )
 
 
-def _etag(answer: Response) -> str:
-    return str(answer["ETag"]).strip('"')
+def _etag(response: Response) -> str:
+    return str(response["ETag"]).strip('"')
 
 
 def _ms(moment: datetime) -> int:

@@ -100,7 +100,7 @@ class ArchiveTree:
         self._random = random
         self._alive: int | None = None
 
-    # -- its life
+    # -- opening and closing
 
     def open(self) -> None:
         """Create the archive if the directory is empty, and clean up after dead processes."""
@@ -110,7 +110,7 @@ class ArchiveTree:
         self._disk.write_durably(self._root / "format", (FORMAT,))
         while self._alive is None:
             self._mine = self._notes / self._random.token()
-            self._alive = self._show_life(self._mine / "lock")
+            self._alive = self._hold_liveness_lock(self._mine / "lock")
         self._was_there = True
         for of_process in self._notes.iterdir():
             if of_process != self._mine:
@@ -143,7 +143,7 @@ class ArchiveTree:
             if found != FORMAT:
                 raise ArchiveRefused(f"{self._root} is an archive of another format, {found[:40]!r}")
 
-    def _show_life(self, file: Path) -> int | None:
+    def _hold_liveness_lock(self, file: Path) -> int | None:
         """Create and lock the file; None if another process took this one for dead before the lock was held."""
         file.parent.mkdir()
         lock = None
@@ -348,7 +348,7 @@ class ArchiveTree:
             if at < stop and start < at + part.size_bytes:
                 content = self._disk.read(self._file(about.key, part))
                 if len(content) != part.size_bytes or hashlib.sha256(content).hexdigest() != part.sha256:
-                    raise ArchiveCorrupted(f"{about.key} in the archive: part {part.token} has rotted")
+                    raise ArchiveCorrupted(f"{about.key} in the archive: part {part.token} is corrupt")
                 yield content[max(0, start - at) : stop - at]
             at += part.size_bytes
 
@@ -359,7 +359,7 @@ class ArchiveTree:
         except FileNotFoundError:
             return None
         if check.decode("latin-1") != xxhash.xxh3_64_hexdigest(encoded):
-            raise ArchiveCorrupted(f"what the archive keeps about {key} has rotted; write it anew")
+            raise ArchiveCorrupted(f"what the archive keeps about {key} is corrupt; write it again")
         return msgspec.json.decode(encoded, type=ObjectMetadata)
 
     def _found_or_corrupt(self, key: str) -> ObjectMetadata | None:

@@ -107,7 +107,7 @@ class Channel:
         return PeerStatus("suspect", seen.incarnation) if is_silent and seen.status == "healthy" else seen
 
     def silent_s(self) -> float:
-        """How long the node has owed an answer: since the first request after its last message."""
+        """How long the node has left a request unanswered: since the first request after its last message."""
         if self._link is None or self._link.received_s >= self._asked_s:
             return 0.0
         return self._endpoint.clock.monotonic_s() - self._asked_s
@@ -153,9 +153,9 @@ class Channel:
             self._is_back.set()
 
     def leave_earlier(self, disk_generation: int) -> None:
-        """Hang up if the link was opened in an earlier life of the node."""
+        """Hang up if the link was opened in an earlier disk generation of the node."""
         if self._link is not None and self._disk_generation < disk_generation:
-            self._link.close(f"it was in its life {self._disk_generation}, and is in its life {disk_generation}")
+            self._link.close(f"it had disk generation {self._disk_generation}, and now has {disk_generation}")
 
     def leave_if_older(self, other: "Channel") -> None:
         """Hang up if another channel has reached a later process of the node. A power cut closes no connections."""
@@ -185,7 +185,7 @@ class Channel:
                 self._endpoint.refusals.add("cannot link to a node", self._node, refused)
             except (OSError, AmberioError, TimeoutError) as error:
                 self.has_refused = not isinstance(error, TimeoutError)
-                # health checks report the fault to any client, so it must not contain addresses
+                # health checks report the error to any client, so it must not contain addresses
                 self.last_error = str(error) if isinstance(error, PeerError) else "it cannot be reached"
                 log.debug("cannot reach node", peer=self._node, channel=self._name, error=str(error) or repr(error))
             except Exception:  # whatever it was, the next attempt may succeed
@@ -263,10 +263,10 @@ class Channel:
         for _, on_response in pending.values():
             self._respond(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
 
-    def _respond(self, on_response: OnResponse, answer: Frame | AmberioError) -> None:
+    def _respond(self, on_response: OnResponse, response: Frame | AmberioError) -> None:
         """Pass on an answer or error; a caller that fails on it must not keep others from theirs."""
         try:
-            on_response(answer)
+            on_response(response)
         except Exception:
             log.exception("an answer could not be processed", peer=self._node, channel=self._name)
 
@@ -317,7 +317,7 @@ class Dialled(asyncio.Protocol):
             return
         self.leftover = leftover
         try:
-            self.done.set_result(self._dialling.answered(head))
+            self.done.set_result(self._dialling.check_response(head))
         except LinkRefused as refused:
             self.done.set_exception(refused)
 

@@ -1,11 +1,11 @@
-"""The life of each node, as the links need it: which nodes to admit, and what to record durably before a link is used.
+"""Disk generations, as the links need them: which nodes to admit, and what to record before a link is used.
 
-Both ends state their lives as a link opens (impl/storage/records.py explains lives). Two rules follow:
+Both ends state their disk generation as a link opens (see impl/storage/records.py). Two rules follow:
 
-- A node in an earlier life than is known here is a lost disk that has come back: none of its messages are accepted.
-- A node's life is recorded before its messages are accepted or requests are sent to it. So if its vote ever counted,
-  some node knows of its life when it comes back empty. The first life is learned from the link itself. A later one is
-  learned only when the node introduces itself (FENCE_DISK), as messages from earlier lives must be dropped with it.
+- A node with an earlier generation than is known here is a lost disk that has come back: its messages are refused.
+- A node's generation is recorded before its messages are accepted or requests are sent to it. So if its vote ever
+  counted, some node knows its generation when it comes back empty. The first is learned from the link itself. A later
+  one is learned only from FENCE_DISK, as the messages of earlier ones must be dropped at the same time.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from impl.cluster.handshake import LinkRefused
 
 
 class DiskGenerationStore(Protocol):
-    """What a node's disks know of lives (impl/storage/records.py)."""
+    """What a node's disks know of disk generations (impl/storage/records.py)."""
 
     @property
     def disk_generation(self) -> int: ...
@@ -27,7 +27,7 @@ class DiskGenerationStore(Protocol):
 
 
 class DiskGenerations:
-    """The lives of this node and the others. A node that is still asking others for its own life has none."""
+    """The disk generations of all nodes. This node has none while it is still asking others for it."""
 
     def __init__(self, known: DiskGenerationStore, is_asking: bool = False) -> None:
         self._known = known
@@ -35,11 +35,11 @@ class DiskGenerations:
 
     @property
     def own(self) -> int:
-        """The life of this node; 0 until it is known."""
+        """The disk generation of this node; 0 until it is known."""
         return self._known.disk_generation if self._known.is_initialised and not self._is_asking else 0
 
     def of(self, node: str) -> int:
-        """The latest known life of another node; 0 if none is known."""
+        """The latest known disk generation of another node; 0 if none is known."""
         return self._known.disk_generations.get(node, 0)
 
     def admit(self, node: str, disk_generation: int) -> None:
@@ -55,13 +55,13 @@ class DiskGenerations:
         )
 
     def must_record(self, node: str, disk_generation: int) -> bool:
-        """Must this life be recorded before the link is used?"""
+        """Must this disk generation be recorded before the link is used?"""
         return self.own > 0 and disk_generation > 0 and self.of(node) == 0
 
     async def learn(self, node: str, disk_generation: int) -> None:
-        """Record the life durably; raises DiskFull.
+        """Record the disk generation durably; raises DiskFull.
 
-        Raises LinkRefused as `admit` does, also if a later life was learned meanwhile.
+        Raises LinkRefused as `admit` does, also if a later disk generation was learned meanwhile.
         """
         self.admit(node, disk_generation)
         if self.of(node) < disk_generation:

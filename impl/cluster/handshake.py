@@ -1,8 +1,8 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
     dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/7, its Hello and a proof
-    answerer -> 101, its own Hello and a proof over both
-    dialler  -> an empty record, sealed with the session's key; only now does the answerer trust it
+    responder -> 101, its own Hello and a proof over both
+    dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 
 A Hello names both nodes, the cluster and a fresh nonce; it contains everything that a link depends on. Proofs are HMACs
 with the cluster's secret over the Hellos as they were sent, and over the sender's role. So a message that was recorded
@@ -101,13 +101,13 @@ class Dialling:
             + _headers(self._sent, _proof(self._key, b"dialler", self._sent))
         )
 
-    def answered(self, head: bytes) -> tuple[Hello, Seals]:
+    def check_response(self, head: bytes) -> tuple[Hello, Seals]:
         """Check the other end's answer; returns its Hello and the session's seals. Raises LinkRefused."""
         status, headers = _parsed(head)
         if status != "101":
             raise _refusal(status, headers)
         received = headers.get(HELLO, b"")
-        if not _is_right(headers, _proof(self._key, b"answerer", self._sent, received)):
+        if not _is_right(headers, _proof(self._key, b"responder", self._sent, received)):
             raise LinkRefused(
                 "secret", "the program that answers there does not know the cluster's secret; check the address"
             )
@@ -121,10 +121,10 @@ class Dialling:
 
 
 class Greeting(msgspec.Struct, frozen=True):
-    """The answerer's part: the dialler's Hello, the answer to send, and the seals that only the real dialler shares."""
+    """The responder's part: the dialler's Hello, the response, and the seals that only the real dialler shares."""
 
     hello: Hello
-    answer: bytes
+    response: bytes
     seals: Seals
 
 
@@ -151,10 +151,12 @@ def greet(
     # a node from a later epoch may have been added since
     _check(hello, own, (hello.sender,) if hello.epoch > epoch else members)
     reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, disk_generation, nonce)
-    answered = msgspec.json.encode(reply)
+    response_hello = msgspec.json.encode(reply)
     head = f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()
-    there, back = _seals(secret, received, answered)
-    return Greeting(hello, head + _headers(answered, _proof(key, b"answerer", received, answered)), Seals(back, there))
+    there, back = _seals(secret, received, response_hello)
+    return Greeting(
+        hello, head + _headers(response_hello, _proof(key, b"responder", received, response_hello)), Seals(back, there)
+    )
 
 
 def refusal(refused: LinkRefused) -> bytes:
@@ -172,10 +174,10 @@ def differences(ours: Mapping[str, str], here: str, theirs: Mapping[str, str], t
     return {key: f"{key} is {ours.get(key, 'unknown')} {here} but {theirs.get(key, 'unknown')} {there}" for key in keys}
 
 
-def overheard(secret: Secret, request: bytes, answer: bytes) -> tuple[Seal, Seal]:
+def overheard(secret: Secret, request: bytes, response: bytes) -> tuple[Seal, Seal]:
     """The seals of a session whose handshake was observed, the dialler's first: for a simulator that edits frames."""
-    (_, requested), (_, answered) = _parsed(request), _parsed(answer)
-    return _seals(secret, requested[HELLO], answered[HELLO])
+    (_, requested), (_, response_hello) = _parsed(request), _parsed(response)
+    return _seals(secret, requested[HELLO], response_hello[HELLO])
 
 
 def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
@@ -210,9 +212,9 @@ def _proof(key: bytes, role: bytes, *texts: bytes) -> bytes:
     return mac.digest()
 
 
-def _seals(secret: Secret, dialled: bytes, answered: bytes) -> tuple[Seal, Seal]:
-    """The seals for records to the answerer, and for records to the dialler."""
-    keys = (_proof(secret.link_key, way, dialled, answered) for way in (b"to answerer", b"to dialler"))
+def _seals(secret: Secret, dialled: bytes, response_hello: bytes) -> tuple[Seal, Seal]:
+    """The seals for records to the responder, and for records to the dialler."""
+    keys = (_proof(secret.link_key, way, dialled, response_hello) for way in (b"to responder", b"to dialler"))
     there, back = map(Seal, keys)
     return there, back
 

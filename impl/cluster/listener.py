@@ -1,7 +1,7 @@
 """Accepts the links that other nodes dial: who may open one, which are open, and what uninitialised nodes may ask.
 
-An uninitialised node does not know yet which life it is in (impl/node/startup/bootstrap.py). It runs only this part of
-the server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
+An uninitialised node does not know yet which disk generation it is in (impl/node/startup/bootstrap.py). It runs only
+this part of the server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError
 
 CONFIRM_S: Final = 5.0
-"""How long a dialler may take to prove that it has the session's key; it may first have to record our life durably."""
+"""How long a dialler may take to prove that it has the session's key; it may first have to sync its disks."""
 OPENING_MAX: Final = 256
 """Links that may be opening at once. Beyond that the oldest is dropped, as it is most likely a replayed greeting."""
 
@@ -87,7 +87,7 @@ class PeerListener:
             return
         confirming = _Confirming(greeting.seals, transport)
         transport.set_protocol(confirming)
-        transport.write(greeting.answer)
+        transport.write(greeting.response)
         if leftover:
             confirming.data_received(leftover)
         if len(self._opening) >= OPENING_MAX:
@@ -101,10 +101,10 @@ class PeerListener:
         return self._links.get(link)
 
     def hang_up_on_earlier(self, node: str, disk_generation: int) -> None:
-        """Close the links that a node opened in earlier lives."""
+        """Close the links that a node opened in earlier disk generations."""
         for link, dialler in tuple(self._links.items()):
             if dialler.node == node and dialler.disk_generation < disk_generation:
-                link.close(f"it is of life {dialler.disk_generation}, and {node} is in its life {disk_generation}")
+                link.close(f"it has disk generation {dialler.disk_generation}, and {node} has {disk_generation}")
 
     def report_watermarks(self) -> None:
         """Report the watermarks to all nodes that count this one's votes, ahead of those votes."""
@@ -185,7 +185,7 @@ class PeerListener:
         # a node keeps one connection for each channel, so an earlier one is half open, and nothing else would close it
         for earlier, kept in tuple(self._links.items()):
             if (kept.node, kept.channel) == (dialler.node, dialler.channel):
-                earlier.close("the node has dialled anew")
+                earlier.close("the node has dialled again")
         self._links[link] = dialler
         transport.set_protocol(link)
         link.opened(transport, confirming.leftover)

@@ -2,7 +2,7 @@
 
 Two nodes may disagree, and a node that is reported down may be working, so callers must stay correct when this is
 wrong. Quorums decide what counts (impl/protocol). The rules are in impl/protocol/liveness.py; this module connects them
-to the clock and to the pings on the links. Pings also carry the high-water marks of disks (watermarks.py). Those do
+to the clock and to the pings on the links. Pings also carry the watermarks of disks (watermarks.py). Those do
 matter for safety, and are only passed on here.
 """
 
@@ -113,7 +113,7 @@ class Liveness:
         return wire.encode(wire.Pulse(self._hello, self._view.rumours(), watermarks, self._clock.now_ms()))
 
     def watermarks_of(self, node_id: str) -> Mapping[str, int]:
-        """The known high-water marks of another node's disks."""
+        """The known watermarks of another node's disks."""
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
     def receive(self, payload: bytes) -> None:

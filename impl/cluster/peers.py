@@ -110,9 +110,9 @@ class Peers:
         """Send a request to one node, and wait for its answer."""
         reply: asyncio.Future[Reply | AmberioError] = asyncio.get_running_loop().create_future()
 
-        def on_response(_: str, answer: Reply | AmberioError) -> None:
+        def on_response(_: str, response: Reply | AmberioError) -> None:
             if not reply.done():  # the caller may have been cancelled meanwhile
-                reply.set_result(answer)
+                reply.set_result(response)
 
         self.start((node,), request, timeout_s, on_response)
         return await reply
@@ -200,7 +200,7 @@ class Peers:
         return await self._control[node].call(FrameKind.CALL, payload, bytes, timeout_s)
 
     async def ask_disk_generation(self, node: str, timeout_s: float) -> wire.DiskGeneration:
-        """The latest life of this node that another one knows, and the marks of its disks; raises PeerError."""
+        """What another node knows of this one's disk generation and watermarks; raises PeerError."""
         return await self._control[node].call(
             FrameKind.ASK_DISK_GENERATION, self._identity.node_id, wire.DiskGeneration, timeout_s
         )
@@ -218,8 +218,8 @@ class Peers:
     ) -> str:
         """Have another node fence the earlier disks of this one.
 
-        That node records the life durably, and drops messages from earlier ones. Returns the id of its trace event for
-        it. Repeating it is harmless. Raises PeerError.
+        That node records the disk generation durably, and drops messages from earlier ones. Returns the id of its trace
+        event for it. Repeating it is harmless. Raises PeerError.
         """
         fence = wire.FenceDisk(self._identity.node_id, disk_generation, cause, slots)
         return await self._control[node].call(FrameKind.FENCE_DISK, fence, str, timeout_s)
@@ -229,7 +229,7 @@ class Peers:
         return await self._bulk[node].call(FrameKind.KNOWN, request, wire.KnownPage, timeout_s)
 
     def leave_earlier(self, node: str, disk_generation: int) -> None:
-        """Close the links to a node that were opened in earlier lives; pending requests fail."""
+        """Close the links to a node that were opened in earlier disk generations; pending requests fail."""
         for channels in (self._control, self._bulk):
             if node in channels:
                 channels[node].leave_earlier(disk_generation)
@@ -255,7 +255,7 @@ class Peers:
         return {node: channel.status() for node, channel in self._control.items()}
 
     def silent_s(self, node: str) -> float:
-        """How long a node has owed an answer, in seconds; 0 if it owes none. Never for safety."""
+        """How long a node has left a request unanswered, in seconds; 0 if it has not. Never for safety."""
         return self._control[node].silent_s() if node in self._control else 0.0
 
     def unreachable(self) -> dict[str, str]:
@@ -272,10 +272,10 @@ class Peers:
         payload = wire.encode(probe.node)
         deadline_s = self._clock.monotonic_s() + VOUCH_S
 
-        def on_response(answer: Frame | AmberioError) -> None:
-            if isinstance(answer, AmberioError) or answer[0] is not FrameKind.RESPONSE:
+        def on_response(response: Frame | AmberioError) -> None:
+            if isinstance(response, AmberioError) or response[0] is not FrameKind.RESPONSE:
                 return
-            if wire.decode(answer[2], type=bool):
+            if wire.decode(response[2], type=bool):
                 self._liveness.vouched(probe.node)
 
         for other in probe.through:

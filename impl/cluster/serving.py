@@ -174,13 +174,13 @@ class PeerServer:
         request_type, serve = self._calls[kind]
         return partial(serve, wire.decode(payload, type=request_type))
 
-    def _ask(self, request: Request, answer: Callable[[Reply], None]) -> None:
+    def _ask(self, request: Request, respond: Callable[[Reply], None]) -> None:
         """Pass a request to the register; an unexpected error is answered as a failure."""
         try:
-            self._registers.handle(request, answer)
+            self._registers.handle(request, respond)
         except Exception as error:
-            log.exception("a request of another node went wrong", path=request.path)
-            answer(self._registers.failure(as_ours(error)))
+            log.exception("a request from another node failed", path=request.path)
+            respond(self._registers.failure(as_ours(error)))
 
     def _respond(self, link: Link, request_id: int, reply: object) -> None:
         link.send(FrameKind.RESPONSE, request_id, wire.encode(reply))
@@ -238,7 +238,7 @@ class PeerServer:
                 await work
             except Exception as error:
                 if not isinstance(error, AmberioError):
-                    log.exception("a request of another node went wrong")
+                    log.exception("a request from another node failed")
                 link.send(FrameKind.FAILED, request_id, wire.encode(self._registers.failure(as_ours(error))))
 
         task = asyncio.get_running_loop().create_task(guarded())

@@ -1,14 +1,14 @@
-"""High-water marks of all nodes' disks, as known here: they reveal a disk that was replaced by an old copy.
+"""Watermarks of all nodes' disks, as known here: they reveal a disk that was rolled back.
 
-impl/storage/watermarks.py explains marks. Nodes exchange all marks that they know with each ping and its answer, which
-are the first messages on a link. So even a node that was away knows more than an old copy. A mark that has risen is
-also reported at once, ahead of all votes that rest on the same commit. Marks of other nodes are written to disk about
-once a second.
+impl/storage/watermarks.py explains watermarks. Nodes exchange all watermarks that they know with each ping and its
+answer, which are the first messages on a link. So even a node that was away knows more than a rolled-back disk. A
+watermark that has risen is also reported at once, ahead of all votes that depend on the same commit. Watermarks of
+other nodes are written to disk about once a second.
 
-A node asks the others whether its own disks are old copies before it does anything else
+A node asks the others whether its own disks were rolled back before it does anything else
 (impl/node/startup/bootstrap.py). If none could answer then, it finds out here, and takes those disks out of service. So
-until enough other nodes have reported their marks it raises no mark, which would hide what they know, and claims no
-path.
+until enough other nodes have reported their watermarks it raises no watermark, which would hide what they know, and
+claims no path.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -20,12 +20,11 @@ from impl.environment import Clock
 from impl.errors import DiskFull
 
 RISE_EVERY_S: Final = 0.005
-"""How long a mark stays as it is, at least. The writes of this time are covered once it rises again: with the next one
-after it, or by `keep`."""
+"""The least interval between two rises. Writes within it are covered by the next rise: with a commit, or by `keep`."""
 
 
 class WatermarkStore(Protocol):
-    """What a node's disks know of marks (impl/storage/watermarks.py)."""
+    """What a node's disks know of watermarks (impl/storage/watermarks.py)."""
 
     @property
     def own(self) -> Mapping[int, int]: ...
@@ -37,7 +36,7 @@ class WatermarkStore(Protocol):
 
 
 class Watermarks:
-    """The marks that one node knows.
+    """The watermarks that one node knows.
 
     `on_rolled_back` is called with its own disks that turn out to be rolled back. `are_enough`
     decides whether these other nodes suffice to confirm the disks; once they have, `is_confirmed` is true.
@@ -61,19 +60,19 @@ class Watermarks:
         self._known = dict(kept.known)
 
     def follow(self, others: Collection[str]) -> None:
-        """Keep the marks of these nodes, too."""
+        """Keep the watermarks of these nodes, too."""
         self._others = self._others.union(others)
 
     def all(self) -> dict[str, int]:
-        """All marks by disk name, including this node's own."""
+        """All watermarks by disk name, including this node's own."""
         return self._known | {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
 
     def of(self, node: str) -> dict[str, int]:
-        """The marks of another node's disks."""
+        """The watermarks of another node's disks."""
         return {disk: watermark for disk, watermark in self._known.items() if _node_of(disk) == node}
 
     def merge(self, node: str, reported: Mapping[str, int]) -> None:
-        """Process the marks that another node has reported."""
+        """Process the watermarks that another node has reported."""
         for disk, watermark in reported.items():
             if watermark > self._known.get(disk, 0) and _node_of(disk) in self._others:
                 self._known[disk] = watermark
@@ -85,7 +84,7 @@ class Watermarks:
             self.is_confirmed = self._are_enough(self._reported)
 
     async def keep(self) -> None:
-        """Write the known marks of other nodes to the disks, and raise their own if need be; raises AmberioError."""
+        """Persist the watermarks of other nodes, and raise this node's own if due; raises AmberioError."""
         with suppress(DiskFull):  # reported by storage/reserve.py; a full disk does not vote meanwhile
             await self._kept.persist(self._known)
 
@@ -93,7 +92,7 @@ class Watermarks:
 class WatermarkPacer:
     """Decides when the watermarks of this node's disks rise (impl/storage/watermarks.py).
 
-    `report` is called when one has: the others must learn of it before they get a vote that rests on the same commit.
+    `report` is called when one has: the others must learn of it before they get a vote that depends on the same commit.
     """
 
     def __init__(self, watermarks: Watermarks, clock: Clock, report: Callable[[], None]) -> None:
@@ -103,22 +102,22 @@ class WatermarkPacer:
         self._risen_s: dict[int, float] = {}
 
     def is_due(self, disk: int) -> bool:
-        """Should the next commit on this disk of the node raise its mark?"""
+        """Should the next commit on this disk of the node raise its watermark?"""
         return (
             self._watermarks.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
         )
 
     def has_risen(self, disk: int) -> None:
-        """Report at once that the mark of this disk has risen."""
+        """Report at once that the watermark of this disk has risen."""
         self._risen_s[disk] = self._clock.monotonic_s()
         self._report()
 
 
 def rolled_back_disks(node_id: str, kept: WatermarkStore, reported: Mapping[str, int]) -> frozenset[int]:
-    """Which of a node's disks have a lower mark than another node has seen.
+    """Which of a node's disks have a lower watermark than another node has seen.
 
-    After a restore of the whole cluster, any mark from an earlier life counts too: the node that knows it was not
-    restored with the others.
+    After a restore of the whole cluster, any watermark from an earlier disk generation counts too: the node that knows
+    it was not restored with the others.
     """
     past = kept.restored_at
     seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.own}

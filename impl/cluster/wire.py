@@ -155,7 +155,7 @@ class Sender(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Pulse(msgspec.Struct, frozen=True, array_like=True):
-    """The payload of pings: the sender, its view of which nodes are alive, the marks of all disks, and its clock.
+    """The payload of pings: the sender, its view of which nodes are alive, the watermarks of all disks, and its clock.
 
     See liveness.py, watermarks.py and clocks.py.
     """
@@ -167,7 +167,7 @@ class Pulse(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
-    """The latest known life, 0 if there is none; and the marks of the node's disks (watermarks.py)."""
+    """The latest known disk generation, 0 if there is none; and the watermarks of the node's disks (watermarks.py)."""
 
     disk_generation: int
     watermarks: dict[str, int] = {}
@@ -176,7 +176,7 @@ class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
-    """A node introduces itself in its new life; the receiver drops messages from earlier ones.
+    """A node introduces itself in its new disk generation; the receiver drops messages from earlier ones.
 
     `cause` is the sender's trace event for it. `slots` are the slots that were lost, None for all that it had.
     """

@@ -1,7 +1,7 @@
 """Keeps a node's hot tier in step with the log.
 
-The hot tier is a cache that happens to be durable. Whatever goes wrong with it, be it rot, a full disk, or a log that
-was trimmed while the node was away, it is erased and begins again after what the archive has (spec: LoseDisk and
+The hot tier is a cache that happens to be durable. Whatever goes wrong with it, be it corruption, a full disk, or a log
+that was trimmed while the node was away, it is erased and begins again after what the archive has (spec: LoseDisk and
 Rehydrate).
 """
 

@@ -54,6 +54,6 @@ async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: C
             raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
     files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
-    # the node's archivist begins a new archive; to us, an empty directory is one that is not mounted
+    # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted
     archive = await open_archive(settings.archive, True, clock, random, RealDisk())
     return LogEnvironment(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)

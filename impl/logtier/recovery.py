@@ -51,7 +51,7 @@ class RestoreDrill:
             applied = tier.hot.state.applied
             fetched = await around.log.fetch(manifest.hwm, 0)
             marks, hwm = fetched.marks, manifest.hwm
-            faults = {
+            checks = {
                 f"the log was trimmed up to {trimmed}, but the archive ends at {hwm}": trimmed > hwm,
                 f"this node has purged up to {purged}, but the archive ends at {hwm}": purged > hwm,
                 f"the archive's manifest went back from version {known}": manifest.version < known,
@@ -61,7 +61,7 @@ class RestoreDrill:
                     marks.trimmed <= hwm <= marks.last and fetched.previous != manifest.token
                 ),
             }
-            problems += [text for text, is_found in faults.items() if is_found]
+            problems += [text for text, is_found in checks.items() if is_found]
             if is_full:
                 problems += await self._problems_of_log(hwm, marks.last)
             tier.meter.drilled(len(problems), around.clock.now_ms() / 1000)

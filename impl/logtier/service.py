@@ -18,10 +18,10 @@ from impl.logtier.shipper import LogShipper
 from impl.logtier.tier import WAIT_S, LogEnvironment, LogTier
 from impl.protocol.retention import QuorumTime
 
-LOOK_EVERY_S: Final = 0.25
-FOLLOW_REST_S: Final = 0.005
+POLL_S: Final = 0.25
+FOLLOW_INTERVAL_S: Final = 0.005
 """So that under load, entries are fetched in batches."""
-FAILED_REST_S: Final = 1.0
+RETRY_INTERVAL_S: Final = 1.0
 SHIPPED_TIMEOUT_S: Final = 30.0
 SAMPLES_MAX: Final = 4096
 
@@ -47,9 +47,9 @@ class LogService(Job):
         self._node_id = node_id
         self._lag_bytes = 0
         self._applied_at: deque[tuple[int, float]] = deque()
-        often_s = min(LOOK_EVERY_S, settings.ship_every_s)
+        often_s = min(POLL_S, settings.ship_every_s)
         self.tasks: tuple[BackgroundTask, ...] = (
-            self._task("following", tier.follow, FOLLOW_REST_S),
+            self._task("following", tier.follow, FOLLOW_INTERVAL_S),
             self._task("purging", tier.purge, min(1.0, settings.ship_every_s)),
             self._task("lag", self._measure_lag, 2 * often_s),
         )
@@ -99,7 +99,7 @@ class LogService(Job):
         while (hwm := (await self.tier.cold.refresh())[0].hwm) < last:
             if clock.monotonic_s() > end_s:
                 raise NotReady(f"the archive has the log up to {hwm}, not yet to {last}; see `amberio log status`")
-            await clock.sleep(LOOK_EVERY_S)
+            await clock.sleep(POLL_S)
 
     async def close(self) -> None:
         await super().close()
@@ -138,11 +138,11 @@ class LogService(Job):
             yield metrics.LOG_WAL_SEGMENTS.of(wal.segments)
             yield metrics.LOG_WAL_BYTES.of(wal.end - wal.start)
 
-    def _task(self, name: str, look: Callable[[], Awaitable[None]], rest_s: float) -> BackgroundTask:
-        async def rest() -> None:
-            await self.tier.around.clock.sleep(max(rest_s, FAILED_REST_S) if task.is_due else rest_s)
+    def _task(self, name: str, run_pass: Callable[[], Awaitable[None]], interval_s: float) -> BackgroundTask:
+        async def wait() -> None:
+            await self.tier.around.clock.sleep(max(interval_s, RETRY_INTERVAL_S) if task.is_due else interval_s)
 
-        task = BackgroundTask(f"log {name}", look, rest, waits_first=False)
+        task = BackgroundTask(f"log {name}", run_pass, wait, waits_first=False)
         return task
 
     async def _measure_lag(self) -> None:

@@ -22,7 +22,7 @@ TRIMS_WAITING_MAX: Final = 4096
 
 
 class LogShipper:
-    """`elect`, `ship` and `compact` are the looks of three background tasks; the last two idle without a term."""
+    """`elect`, `ship` and `compact` are the passes of three background tasks; the last two idle without a term."""
 
     def __init__(self, tier: LogTier, node_id: str, time: Callable[[], QuorumTime]) -> None:
         """`time` is that of the cluster: a single wrong clock must not expire the history."""
@@ -83,7 +83,7 @@ class LogShipper:
                 return
 
     async def _check_manifest(self) -> None:
-        """Raises LogGap if the manifest was lost, or is an old copy: the runs that it does not name are no garbage."""
+        """Raises LogGap if the manifest was lost, or was rolled back: the runs that it does not name are no garbage."""
         tier, manifest = self._tier, self._tier.cold.manifest
         if manifest.hwm < (shipped := max(tier.applier.marks.trimmed, tier.hot.state.purged)):
             raise LogGap(f"the manifest ends at {manifest.hwm}, before {shipped}; no run is deleted meanwhile")
@@ -146,7 +146,7 @@ class LogShipper:
             raise failure
 
     async def _trim(self) -> None:
-        """Trim up to the HWM of a while ago, so that a restarting node keeps its hot tier; sooner if room is short."""
+        """Trim up to the HWM of a while ago, so that a restarting node keeps its hot tier; sooner if space is short."""
         hwm, marks, now_s = self._tier.cold.manifest.hwm, self._tier.applier.marks, self._around.clock.monotonic_s()
         if hwm > (self._to_trim[-1][1] if self._to_trim else marks.trimmed):
             self._to_trim.append((now_s + self._settings.trim_after_s, hwm))

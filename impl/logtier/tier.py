@@ -29,7 +29,7 @@ from impl.trace import SharedTrace
 
 ATTEMPTS_MAX: Final = 32
 BACKOFF_S: Final = 0.002
-FULL_REST_S: Final = 0.1
+FULL_RETRY_S: Final = 0.1
 WAIT_S: Final = 1.0
 """How long a subscription waits for an entry before it asks the log again."""
 T = TypeVar("T")
@@ -175,7 +175,7 @@ class LogTier:
         return await self._append(key, BLIND, value)
 
     async def follow(self) -> None:
-        """Wait for entries and apply them: one look of a background task."""
+        """Wait for entries and apply them: one pass of a background task."""
         await self.applier.catch_up()
         await self.around.log.wait(self.hot.state.applied, min(WAIT_S, self.settings.follower_lag_s / 2))
 
@@ -220,7 +220,7 @@ class LogTier:
             if self.around.clock.monotonic_s() >= until_s:
                 self.meter.appends["full"] += 1
                 raise Overloaded(f"the log holds log.bytes_max, {self.settings.bytes_max} bytes, until it is shipped")
-            await self.around.clock.sleep(FULL_REST_S)
+            await self.around.clock.sleep(FULL_RETRY_S)
         self.meter.appends["conflict" if seq == CONFLICT else "appended"] += 1
         if seq != CONFLICT:
             self._appended = max(self._appended, seq)
@@ -249,9 +249,9 @@ class LogTier:
         rows = [merged[key] for key in sorted(merged)]
         return Scanned(rows[:limit], bool(ends) or len(rows) > limit), purged
 
-    async def _from_hot(self, at: int, look: Callable[[HotEngine], T]) -> tuple[T, int]:
-        """What `look` finds, and up to where the hot tier was purged at that instant."""
-        found, state = await self.hot.run(lambda engine: (look(engine), engine.state))
+    async def _from_hot(self, at: int, query: Callable[[HotEngine], T]) -> tuple[T, int]:
+        """What `query` finds, and up to where the hot tier was purged at that instant."""
+        found, state = await self.hot.run(lambda engine: (query(engine), engine.state))
         if state.applied < at:
             raise NotReady("the hot tier is being rebuilt")
         return found, state.purged

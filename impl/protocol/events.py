@@ -172,7 +172,7 @@ class OfAllPaths(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
 
 
 class Lose(OfAllPaths, frozen=True, tag="Lose", kw_only=True):
-    """This node begins a new life on an empty disk."""
+    """This node begins a new disk generation on an empty disk."""
 
 
 class FenceDisk(OfAllPaths, frozen=True, tag="FenceDisk", kw_only=True):
@@ -399,7 +399,7 @@ class Kept(Event, frozen=True, kw_only=True):
 
 
 class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
-    """A replica records what the archive holds: from the archive's answer, a look, or another replica's report."""
+    """A replica records what the archive holds: from the archive's answer, a probe, or another replica's report."""
 
     is_durable = True
     generation: Count

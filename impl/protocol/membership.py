@@ -292,7 +292,7 @@ def _check(wanted: Membership) -> None:
     if len(wanted.members) > MEMBERS_MAX:
         raise MembershipConflict(f"the cluster has had {MEMBERS_MAX} nodes; use the name of one that was removed")
     dead, active = wanted.nodes("dead"), wanted.nodes("active")
-    may_wait = factor == wanted.placement.factor and not wanted.nodes("leaving")  # a death is a fact, not a wish
+    may_wait = factor == wanted.placement.factor and not wanted.nodes("leaving")  # a dead node cannot be refused
     if len(active) < factor and not may_wait:
         raise MembershipConflict(
             f"{len(active)} nodes cannot hold {factor} replicas; add a node, or use a lower factor"

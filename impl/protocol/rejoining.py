@@ -2,7 +2,7 @@
 
 Its promises and accepted heads are gone. So it must not vote before it has caught up with enough others, backed by
 their promises, to share a node with each quorum that it was in. `impl/node/membership/rejoiner.py` decides when to ask
-them. A single register whose row has rotted is recovered in the same way (`impl/node/maintenance/recoverer.py`).
+them. A single register whose row is corrupt is recovered in the same way (`impl/node/maintenance/recoverer.py`).
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -14,15 +14,16 @@ from impl.protocol.messages import State
 from impl.protocol.proposer import highest_accepted
 
 
-def may_decide(groups: Iterable[ReplicaSet], node_id: str, answered: Collection[str]) -> bool:
-    """May a node with an empty disk conclude from these answers which life it begins?
+def may_decide(groups: Iterable[ReplicaSet], node_id: str, responded: Collection[str]) -> bool:
+    """May a node with an empty disk conclude from these answers which disk generation it begins?
 
-    Any node that counted one of its votes knows the life in which it was given. So in each of its replica sets, the
-    nodes that answered must include a member of every write quorum that it may have been part of, or be all others.
+    Any node that counted one of its votes knows the disk generation in which it was given. So in each of its replica
+    sets, the nodes that answered must include a member of every write quorum that it may have been part of, or be all
+    others.
     """
     for group in groups:
         others = [node for node in group.nodes if node != node_id]
-        count = sum(node in answered for node in others)
+        count = sum(node in responded for node in others)
         if node_id in group.nodes and count < min(group.overlapping(group.write_quorum), len(others)):
             return False
     return True

@@ -42,7 +42,7 @@ def tolerance(code: Code) -> int:
     return code.m + min(code.local, 1)
 
 
-def mended(code: Code, indexes: Iterable[int]) -> set[int]:
+def locally_repaired(code: Code, indexes: Iterable[int]) -> set[int]:
     """These shards, and each one that is the only one missing in its local group (spec: Mended)."""
     known = set(indexes)
     for members in groups(code):
@@ -53,7 +53,7 @@ def mended(code: Code, indexes: Iterable[int]) -> set[int]:
 
 def is_decodable(code: Code, indexes: Iterable[int]) -> bool:
     """Do these shards give all others? (spec: Decodable)"""
-    known = mended(code, indexes)
+    known = locally_repaired(code, indexes)
     local = sum(code.k <= index < code.k + code.local for index in known)
     return len(known) - local + (0 < local == code.local) >= code.k
 
@@ -83,10 +83,10 @@ def sources(code: Code, wanted: Collection[int], available: Collection[int]) -> 
     for members in groups(code):
         if any(index in wanted and index not in available for index in members):
             chosen.update(index for index in members if index in available)
-    if mended(code, chosen).issuperset(wanted):
+    if locally_repaired(code, chosen).issuperset(wanted):
         return chosen
     for index in sorted(available):
-        if not is_decodable(code, chosen) and index not in mended(code, chosen):
+        if not is_decodable(code, chosen) and index not in locally_repaired(code, chosen):
             chosen.add(index)
     return chosen if is_decodable(code, chosen) else None
 

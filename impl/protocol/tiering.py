@@ -4,8 +4,8 @@ For each path, the archive holds one object or none. Shipments are conditional: 
 sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition
 compares the ETag of its bytes. The same bytes may be written again, and then the condition of a delayed request may
 hold. So what is recorded as archived may be evicted only once no older request can be alive (`is_finalized`): at once
-for a path's first generation, for others after a second look, one maximum request life later. A request's life begins
-when the head that it ships is read.
+for a path's first generation, for others after a second probe, one maximum request lifetime later. A request's lifetime
+begins when the head that it ships is read.
 """
 
 from typing import Final, Literal
@@ -51,7 +51,7 @@ def write_of(head: Head) -> str:
 
 
 def as_ours(head: Head, seen: Seen) -> Seen:
-    """`seen`, or the same object as a foreign one if it cannot come from this register; `head` was read after the look.
+    """`seen`, or the same object as foreign if it cannot come from this register; `head` was read after the probe.
 
     Only chosen heads are shipped, and a read is not older than what was chosen before it. So a generation above the
     head's, or another head of the same generation, comes from an earlier cluster of the same name that lost its data.
@@ -104,7 +104,7 @@ def on_confirm(
     confirmed = msgspec.structs.replace(
         register, archived=generation, is_finalized=is_finalized, quarantined=quarantined
     )
-    assert confirmed.archived >= register.archived, "only a doubt lowers what is on record"
+    assert confirmed.archived >= register.archived, "only an invalidation lowers what is on record"
     return Step(confirmed, True, confirm)
 
 
@@ -114,7 +114,7 @@ def on_finalize(
     """Record that no older request is alive, and that the archive still holds this generation (spec: Finalize)."""
     if register.archived != generation or register.is_finalized:
         return Step(register, False, None)
-    settle = events.Finalize(
+    event = events.Finalize(
         path=path,
         cause=(cause,) if cause else (),
         generation=generation,
@@ -123,20 +123,20 @@ def on_finalize(
         was_archived=register.archived,
         was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, is_finalized=True), True, settle)
+    return Step(msgspec.structs.replace(register, is_finalized=True), True, event)
 
 
 def on_invalidate(register: Register, path: str, generation: int, cause: str) -> Step:
     """Drop the record that the archive holds this generation, as it does not: ship it again (spec: Invalidate)."""
     if register.archived != generation:
         return Step(register, False, None)
-    doubt = events.Invalidate(
+    event = events.Invalidate(
         path=path,
         cause=(cause,) if cause else (),
         was_archived=register.archived,
         was_finalized=register.is_finalized,
     )
-    return Step(msgspec.structs.replace(register, archived=0, is_finalized=False), True, doubt)
+    return Step(msgspec.structs.replace(register, archived=0, is_finalized=False), True, event)
 
 
 def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
@@ -162,6 +162,6 @@ def may_evict(register: Register) -> bool:
 
 
 def evict_after_ms(attributes: Attributes) -> int | None:
-    """From when on a version is evicted even if there is room; None if it was not transitioned."""
+    """From when on a version is evicted even if there is space; None if it was not transitioned."""
     text = attribute(attributes, EVICT_AFTER)
     return int(text) if text else None

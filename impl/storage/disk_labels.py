@@ -2,16 +2,17 @@
 
 The disks of a node are numbered from 1 at its first start, in the order of the configuration, and keep their numbers
 wherever they are mounted later. Each disk's database has the whole list, and its own number. Slots are placed by the
-numbers and weights of that first start (placement.deal). As with the cluster's own table, the first configuration wins:
-a slot that silently moves to another disk is an acceptor that has forgotten what it promised.
+numbers and weights of that first start (`place_on_disks`). As with the cluster's own table, the first configuration
+wins: a slot that silently moves to another disk is an acceptor that has forgotten what it promised.
 
 The list is first written to all disks (*named*), and then each disk records that all have it (*finalized*). The node
 does not vote before that. So an empty disk beside a finalized one was replaced, and an empty disk beside one that is
 only named belongs to a first start that crashed. `DiskEntry.disk_generation` counts how often a number was given to an
 empty disk: a disk with a lower count was removed for good. A replacement disk gets its number in the transaction in
-which its node begins a new life with it (records.py). Until then it is empty, however often the node tries to start.
+which its node begins a new disk generation with it (records.py). Until then it is empty, however often the node tries
+to start.
 
-`identify` is the rule, and pure; `opened.py` reads and writes what a disk records.
+`identify` is the rule, and pure; `disks.py` reads and writes what a disk records.
 """
 
 from collections.abc import Sequence
@@ -108,7 +109,7 @@ def _first_start(node_id: str, configured: Sequence[ConfiguredDisk], labels: Seq
 
 
 def _newest(finalized: Sequence[DiskLabel]) -> dict[int, DiskEntry]:
-    """The latest life of each disk number that any disk has recorded."""
+    """The latest disk generation of each disk number that any disk has recorded."""
     newest: dict[int, DiskEntry] = {}
     for label in finalized:
         for disk in label.listed:

@@ -1,7 +1,7 @@
 """What an engine is: the part of a disk's store that keeps bytes, and knows no rules (docs/internals/engines.md).
 
-Group commit, the cache, the numbering of events, floors, lives and marks are above this interface, once for all
-engines. They hand an engine each transaction as a `Batch` of plain values.
+Group commit, the cache, the numbering of events, floors, disk generations and watermarks are above this interface, once
+for all engines. They hand an engine each transaction as a `Batch` of plain values.
 
 There are two ways to write one. `keyvalue/` makes an engine of any atomic, durable map from text to bytes; `memory`
 and `files` are such maps. An engine that answers queries from indexes of its own implements `Engine`, as `sqlite` does.
@@ -12,7 +12,7 @@ All methods block. Unless stated otherwise they raise only these:
 |---|---|---|
 | DiskFull | nothing was written | frees space and tries again, or refuses the steps |
 | CorruptRows | these registers have changed since they were written | recovers them from other replicas |
-| CorruptPages | the engine's own structures have rotted | calls `repair`, and tries once more |
+| CorruptPages | the engine's own structures are corrupt | calls `repair`, and tries once more |
 | InternalError | the disk failed; after a write, what it holds is unknown | after a commit, takes it out of service |
 """
 
@@ -29,7 +29,7 @@ from impl.storage.disk_labels import DiskEntry
 
 T = TypeVar("T")
 Waiting = tuple[int, int, int]
-"""The number of registers that wait to be shipped, their size in bytes, and the number of those set aside."""
+"""The number of registers that wait to be shipped, their size in bytes, and the number of those quarantined."""
 
 # Keys of `DiskState.numbers`
 INCARNATION: Final = "incarnation"
@@ -153,10 +153,10 @@ class CorruptRow(msgspec.Struct, frozen=True):
 
 
 class CorruptRows(Exception):
-    """Rows that were read have rotted."""
+    """Rows that were read are corrupt."""
 
     def __init__(self, rows: Sequence[CorruptRow]) -> None:
-        super().__init__(f"{len(rows)} rows have rotted, among them that of {rows[0].path!r}")
+        super().__init__(f"{len(rows)} rows are corrupt, among them that of {rows[0].path!r}")
         self.rows = tuple(rows)
 
 
@@ -165,7 +165,7 @@ class FilesRemoved(InternalError):
 
 
 class CorruptPages(InternalError):
-    """Something other than single rows has rotted; `Engine.repair` may help."""
+    """Something other than single rows is corrupt; `Engine.repair` may help."""
 
 
 class View(Protocol):
@@ -273,7 +273,7 @@ class Engine(View, Protocol):
         ...
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        """Rebuild after CorruptPages; returns the paths of lost registers. With `keep`, what has rotted is kept."""
+        """Rebuild after CorruptPages; returns the paths of lost registers. With `keep`, what is corrupt is kept."""
         ...
 
     def abandon(self) -> None:
@@ -291,7 +291,7 @@ def unless_corrupt(ask: Callable[[], T], repair: Callable[[], object]) -> T:
 
 
 def as_error(error: BaseException) -> AmberioError:
-    """What a caller is told of an error in a thread of the store. Any but an engine's own is a bug before the write."""
+    """Translate an error from a thread of the store. Any but an engine's own is a bug before the write."""
     if isinstance(error, AmberioError):
         return error
     log.error("the registers' database could not be read or written", error=repr(error), exc_info=error)

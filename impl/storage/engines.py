@@ -33,7 +33,7 @@ class EngineOptions:
 
 @dataclass(frozen=True)
 class EngineType:
-    """An engine. It lives at `place` in a data directory, and in the files beside it that have these `suffixes`.
+    """An engine. It is at `place` in a data directory, and in the files beside it that have these `suffixes`.
 
     Unless it `is_durable`, each start finds it empty, and the parts of bodies are in memory, too.
     """
@@ -61,7 +61,7 @@ ENGINES: Final[Mapping[str, EngineType]] = {
 def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
     """Open an engine in a data directory; raises Damaged, DiskFull, ConfigError.
 
-    The directory must not hold the data of another engine: it would look empty now, and be an old copy later.
+    The directory must not hold the data of another engine: it would look empty now, and be rolled back later.
     """
     for other, kind in ENGINES.items():
         if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):

@@ -141,7 +141,7 @@ class FilesBackend:
         files = {self._records / name_of(key): value for key, value in self._pending.items()}
         emptied = sorted({file.parent for file, value in files.items() if value is None}, reverse=True)
         with _translated():
-            for file in (file for file, value in files.items() if value is None):  # first, as that makes room
+            for file in (file for file, value in files.items() if value is None):  # first, as that frees space
                 with suppress(FileNotFoundError):
                     self._disk.remove(file)
             for file, value in files.items():

@@ -5,9 +5,9 @@ settings.json     the agreed settings that the cluster has confirmed (impl/node/
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
-registers.db.damaged              set aside, as nobody can know what is missing (impl/node/startup/opening.py)
-registers.db.corrupt               in a cluster of one node, a copy from before corrupt pages were left out (mending.py)
-files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
+registers.db.damaged              quarantined, as it is unknown what is missing (impl/node/startup/opening.py)
+registers.db.corrupt              in a cluster of one node, a copy from before corrupt pages were left out (repair.py)
+files/            in place of registers.db, with the engine `files` (files.py); quarantined in the same way
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (parts.py)
@@ -44,7 +44,7 @@ def replacement(*directories: Path) -> str:
 
 
 class PartLayout(Protocol):
-    """Where the parts of each slot are stored; a part that is moved aside stays on its disk."""
+    """Where the parts of each slot are stored; a part that is quarantined stays on its disk."""
 
     def parts(self, slot: int) -> Path: ...
     def corrupt(self, slot: int, digest: str) -> Path: ...

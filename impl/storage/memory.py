@@ -31,7 +31,7 @@ class MemoryQuota:
         self._lock = threading.RLock()
 
     def take(self, size_bytes: int) -> bool:
-        """Use so many bytes more, or fewer if negative; False if there is no room."""
+        """Use so many bytes more, or fewer if negative; False if there is no space."""
         with self._lock:
             fits = size_bytes <= self.free_bytes()
             self._used_bytes += size_bytes if fits else 0

@@ -78,11 +78,11 @@ class PartStore(Collector):
         )
 
     async def get(self, slot: int, digest: str) -> bytes:
-        """Read a part and verify its digest. Raises NeverWritten, or ChecksumMismatch if it has rotted."""
+        """Read a part and verify its digest. Raises NeverWritten, or ChecksumMismatch if it is corrupt."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get, slot, digest)
 
     async def get_span(self, slot: int, digest: str, span: range) -> bytes | None:
-        """Some bytes of a part that is in `verified`, checked by blocks. None on any doubt: then `get` it."""
+        """Some bytes of a part that is in `verified`, checked by blocks. None if the check fails: then `get` it."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_span, slot, digest, span)
 
     async def check(self, slot: int, digest: str) -> int | None:
@@ -152,7 +152,7 @@ class PartStore(Collector):
         size_bytes = sum(map(len, chunks))
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
-            # the name alone proves nothing: a part that has rotted is written again
+            # the name alone proves nothing: a part that is corrupt is written again
             if self._is_whole(file, size_bytes, digest) and self._is_finalized(slot, digest):
                 return True
             if not self._has_free_space(slot):
@@ -172,7 +172,7 @@ class PartStore(Collector):
             return False
         try:
             return self._fits(digest, (self._disk.read(file),))
-        except OSError:  # an unreadable sector, or the scrubber has just moved it aside: the new file replaces it
+        except OSError:  # an unreadable sector, or the scrubber has just quarantined it: the new file replaces it
             return False
 
     def _write(self, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
@@ -272,7 +272,7 @@ class PartStore(Collector):
         return True
 
     def _right(self, slot: int, digest: str) -> bytes:
-        """Read and verify a part; a corrupt one is moved aside."""
+        """Read and verify a part; a corrupt one is quarantined."""
         file = self._layout.parts(slot) / digest
         try:
             part = self._disk.read(file)
@@ -294,8 +294,8 @@ class PartStore(Collector):
         except OSError as error:
             raise _as_error(error, digest) from error
         self._corrupt += 1
-        log.error("part does not match its digest; moved aside", digest=digest, slot=slot)
-        raise ChecksumMismatch(f"part {digest} has rotted on this disk")
+        log.error("part does not match its digest; quarantined", digest=digest, slot=slot)
+        raise ChecksumMismatch(f"part {digest} is corrupt on this disk")
 
 
 def sha256(chunks: Sequence[bytes]) -> str:
@@ -313,12 +313,12 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
 
 
 class _Beside:
-    def __init__(self, places: PartLayout) -> None:
-        self._places = places
-        self.corrupt = places.corrupt
+    def __init__(self, layout: PartLayout) -> None:
+        self._layout = layout
+        self.corrupt = layout.corrupt
 
     def parts(self, slot: int) -> Path:
-        return self._places.parts(slot).with_name("shards")
+        return self._layout.parts(slot).with_name("shards")
 
 
 class ShardStore(PartStore):
@@ -326,9 +326,9 @@ class ShardStore(PartStore):
 
     is_name = shard.NAME.fullmatch
 
-    def __init__(self, places: PartLayout, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
-        super().__init__(_Beside(places), disk, has_free_space)
-        self._marker = places.parts(0).parents[2] / STRIPING
+    def __init__(self, layout: PartLayout, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
+        super().__init__(_Beside(layout), disk, has_free_space)
+        self._marker = layout.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None
         """Has this node ever had anything to do with stripes?"""
 
@@ -342,11 +342,13 @@ class ShardStore(PartStore):
     async def delete(self, slot: int, name: str) -> bool:
         """Delete a file; False if it is not there. The caller knows that nobody uses it (impl/node/erasure)."""
 
-        def at_once(_: object, remove: Callable[[], None]) -> bool:
+        def unconditionally(_: object, remove: Callable[[], None]) -> bool:
             remove()
             return True
 
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._discard, slot, name, at_once)
+        return await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._discard, slot, name, unconditionally
+        )
 
     def _fits(self, name: str, chunks: Sequence[bytes]) -> bool:
         try:

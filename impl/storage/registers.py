@@ -488,7 +488,7 @@ class Registers(Collector):
 
     def _lose(self, disk: DataDisk, path: str, row: CorruptRow) -> RegisterLost:
         """Mark a register as lost: remove its row from the totals, and request its recovery."""
-        log.error("a row has rotted; it is recovered from other replicas", path=path, disk=disk.number)
+        log.error("a row is corrupt; it is recovered from other replicas", path=path, disk=disk.number)
         self._corrupt_rows += 1
         lost = self._lost[path] = RegisterLost(path, disk.state.number(PROMISED))
         self.digests.change(path, self._slot_of(path), row.accepted, NO_BALLOT)

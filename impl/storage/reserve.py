@@ -1,8 +1,8 @@
 """Disk space reserved for deletes and for the node's next start, and which disks are full.
 
-Before a node can read anything it must write a little: SQLite's log, and a record of the start. A full disk has no room
-for that, nor for the tombstones of deletes. So a placeholder file reserves some space: it is removed for a start, cut
-to half for a delete, and restored afterwards as soon as there is room.
+Before a node can read anything it must write a little: SQLite's log, and a record of the start. A full disk has no
+space for that, nor for the tombstones of deletes. So a placeholder file reserves some space: it is removed for a start,
+cut to half for a delete, and restored afterwards as soon as there is space.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ class Space(Protocol):
     def free_bytes(self) -> int: ...
 
     def grow(self, size_bytes: int) -> bool:
-        """Make the placeholder at least this large; False if there is no room for that."""
+        """Make the placeholder at least this large; False if there is no space for that."""
 
     def shrink(self, size_bytes: int) -> None:
         """Make the placeholder at most this large."""
@@ -139,7 +139,7 @@ class Reserve:
                 more_bytes //= 2
 
     def is_full(self) -> bool:
-        """Is there no space left for writes? First restores the reserve, if there is room again."""
+        """Is there no space left for writes? First restores the reserve, if there is space again."""
         self.keep()
         free_bytes, wanted_bytes = self._space.free_bytes(), self._wanted_bytes
         self.total_bytes, self.free_bytes = self._space.total_bytes(), free_bytes
@@ -164,7 +164,7 @@ class FreeSpace(Collector):
         """Check which disks are full now, and log changes."""
         full = await asyncio.to_thread(self._full_disks)
         if full != self.full:
-            change = "disks are full: they can be read, and take no writes" if full else "disks have room again"
+            change = "disks are full: they can be read, and take no writes" if full else "disks have space again"
             log.warning(change, disks=sorted(full or self.full))
         self.full = full
 

@@ -73,7 +73,7 @@ class Uses:
     def forget_gone(self, slots: Collection[int], present: Collection[Part]) -> None:
         """Forget the unused parts of these slots that are not present, or they would fill the list for good.
 
-        A file may go without being collected: a corrupt one is moved aside, and a temporary one is renamed.
+        A file may go without being collected: a corrupt one is quarantined, and a temporary one is renamed.
         """
         with self._lock:
             for part in [each for each in self._unused_since_s if each[0] in slots and each not in present]:

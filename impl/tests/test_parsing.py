@@ -9,7 +9,7 @@ import pytest
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import CompleteMultipartUpload
 from impl.client import is_account
-from impl.request_scope import PARSED_AT_ONCE_BYTES, DocumentBudget, parsed, request_scope
+from impl.request_scope import INLINE_PARSE_BYTES_MAX, DocumentBudget, parsed, request_scope
 from impl.s3_errors import MalformedXML
 
 complete_multipart_upload = partial(xml.read, kind=CompleteMultipartUpload)
@@ -20,16 +20,16 @@ def thread_that_parses(document: bytes) -> int:
 
 
 def test_a_small_document_is_parsed_at_once() -> None:
-    assert thread_that_parses(bytes(PARSED_AT_ONCE_BYTES)) == threading.get_ident()
+    assert thread_that_parses(bytes(INLINE_PARSE_BYTES_MAX)) == threading.get_ident()
 
 
 def test_a_large_document_is_parsed_off_the_event_loop_always_on_the_same_thread() -> None:
-    threads = {thread_that_parses(bytes(PARSED_AT_ONCE_BYTES + size)) for size in (1, 2, 3)}
+    threads = {thread_that_parses(bytes(INLINE_PARSE_BYTES_MAX + size)) for size in (1, 2, 3)}
     assert len(threads) == 1 and threading.get_ident() not in threads
 
 
 def test_faults_are_reported_alike_in_large_and_small_documents() -> None:
-    for size in (1, PARSED_AT_ONCE_BYTES + 1):
+    for size in (1, INLINE_PARSE_BYTES_MAX + 1):
         with pytest.raises(MalformedXML):
             asyncio.run(parsed(b"<" * size, complete_multipart_upload))
 
@@ -41,7 +41,7 @@ def test_an_account_waits_for_at_most_one_document_of_another() -> None:
         async def request(account: str) -> None:
             is_account(account)
             with request_scope(budget):
-                await parsed(bytes(PARSED_AT_ONCE_BYTES + 1), lambda _: order.extend(account * all_sent.wait(60)))
+                await parsed(bytes(INLINE_PARSE_BYTES_MAX + 1), lambda _: order.extend(account * all_sent.wait(60)))
 
         requests = asyncio.gather(*map(request, "aaab"))
         await asyncio.sleep(0)

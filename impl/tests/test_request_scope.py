@@ -122,7 +122,7 @@ def test_the_reservation_for_json_covers_what_decoding_it_allocates(item: bytes)
     assert allocated_bytes <= asyncio.run(reserved_bytes())
 
 
-def test_accounts_that_cannot_be_displaced_leave_room_for_a_listing() -> None:
+def test_accounts_that_cannot_be_displaced_leave_space_for_a_listing() -> None:
     async def check() -> None:
         budget = DocumentBudget(128 * MIB, wait_s=0)
         for account, size_mib in zip("abcd", (64, 63, 48, 16), strict=True):

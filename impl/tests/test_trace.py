@@ -71,10 +71,10 @@ def lines_of(directory: Path, incarnation: int = 1) -> list[dict[str, Any]]:
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(any_event, st.booleans()), max_size=20), st.booleans())
-def test_every_line_is_valid_and_numbered_without_a_hole(told: list[tuple[Any, bool]], is_stopped: bool) -> None:
+def test_every_line_is_valid_and_numbered_without_a_hole(emitted: list[tuple[Any, bool]], is_stopped: bool) -> None:
     with tempfile.TemporaryDirectory() as directory:
         tracer, commits, ids = opened(Path(directory)), 0, []
-        for event, flush in told:
+        for event, flush in emitted:
             if event.is_durable:
                 commits += 1
                 ids.append(tracer.emit_durable(msgspec.json.encode(event), commits))
@@ -91,12 +91,12 @@ def test_every_line_is_valid_and_numbered_without_a_hole(told: list[tuple[Any, b
         assert [line["seq"] for line in lines] == list(range(1, len(lines) + 1))
         assert [f"{line['node']}.{line['incarnation']}.{line['seq']}" for line in lines[1:][: len(ids)]] == ids
         assert [line["event"] for line in lines] == (
-            ["Start", *(tag(event) for event, _ in told), *(["Stop"] if is_stopped else [])]
+            ["Start", *(tag(event) for event, _ in emitted), *(["Stop"] if is_stopped else [])]
         )
         assert [line["commit"] for line in lines if "commit" in line] == list(range(1, commits + 1))
 
 
-def test_what_was_found_is_told_once_a_path_and_only_after_a_restart(tmp_path: Path) -> None:
+def test_what_was_found_is_traced_once_a_path_and_only_after_a_restart(tmp_path: Path) -> None:
     found = Register(Ballot(9, "n2"), Ballot(3, "n1"), head(3))
     for incarnation in (1, 2):
         tracer = opened(tmp_path, incarnation)
@@ -197,10 +197,10 @@ def test_a_trace_of_several_disks_has_each_ones_events_in_order_after_a_kill(
 ) -> None:
     directory = tmp_path_factory.mktemp("disks")
     tracer = opened(directory)
-    told: dict[int, int] = {1: 0, 2: 0, 3: 0}
+    emitted: dict[int, int] = {1: 0, 2: 0, 3: 0}
     for disk, is_flushed in steps:
-        told[disk] += 1
-        tracer.emit_durable(msgspec.json.encode(promise(told[disk])), told[disk], disk)
+        emitted[disk] += 1
+        tracer.emit_durable(msgspec.json.encode(promise(emitted[disk])), emitted[disk], disk)
         if is_flushed:
             tracer.emit(events.Report(path="p", read="r", was_promised=None, was_accepted=None, was_generation=0))
             tracer.flush()
@@ -211,7 +211,7 @@ def test_a_trace_of_several_disks_has_each_ones_events_in_order_after_a_kill(
     if torn_bytes and begin:
         file.write_bytes(left[: max(begin, len(left) - torn_bytes)])
 
-    durable = {disk: durable_events(count + unpublished.get(disk, 0)) for disk, count in told.items()}
+    durable = {disk: durable_events(count + unpublished.get(disk, 0)) for disk, count in emitted.items()}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(trace, "TAIL_BYTES", 400)
         for _ in range(2):  # a start that is killed while it does this is followed by one that does it again
@@ -226,12 +226,12 @@ def test_a_trace_of_several_disks_has_each_ones_events_in_order_after_a_kill(
 
 
 def test_the_database_may_forget_what_is_in_the_file_and_nothing_else(tmp_path: Path) -> None:
-    told: list[int] = []
+    emitted: list[int] = []
 
     def flushed(number: int, disk: int) -> None:
         assert disk == 1
         assert [line.get("commit") for line in lines_of(tmp_path)][1:] == list(range(1, number + 1))
-        told.append(number)
+        emitted.append(number)
 
     tracer = FileTrace(tmp_path, NODE, 1, lambda: NOW_MS, flushed)
     tracer.start("c1", ("n1",))
@@ -239,7 +239,7 @@ def test_the_database_may_forget_what_is_in_the_file_and_nothing_else(tmp_path: 
         tracer.emit_durable(msgspec.json.encode(promise(number)), number)
         if number % 2 == 0:
             tracer.flush()
-    assert told == [2, 4]
+    assert emitted == [2, 4]
 
 
 FULL_DISK = """

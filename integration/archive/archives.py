@@ -64,7 +64,7 @@ def in_directory() -> Iterator[Opened]:
 
 
 class Forgetful(ArchiveTree):
-    """Every other write is carried out, but its answer is lost: the archive repeats it."""
+    """Every other write is executed, but its answer is lost: the archive repeats it."""
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, RealDisk(), RealRandom())

@@ -1,6 +1,6 @@
 """Every kind of archive behaves like a dict: a directory, S3, the simulated one, and that one with faults.
 
-After a lost answer, the model keeps every object that may now be there. The next look shows which one it is, and it
+After a lost answer, the model keeps every object that may now be there. The next read shows which one it is, and it
 must be one of them.
 """
 
@@ -215,14 +215,14 @@ class Conformance(RuleBasedStateMachine):
     @rule(pick=picks)
     def head(self, pick: int) -> None:
         key = self.key(pick)
-        self.see(key, self.looked(self.archive.head(key)))
+        self.see(key, self.observed(self.archive.head(key)))
 
     @rule(pick=picks, by_etag=st.booleans())
     def get(self, pick: int, by_etag: bool) -> None:
         key = self.key(pick)
         etag = self.conditions(key, "if match").get("if_match") if by_etag else None
         try:
-            found = self.looked(self.read(key, 0, None, etag))
+            found = self.observed(self.read(key, 0, None, etag))
         except ArchiveChanged:
             assert len(self.may_be(key)) > 1, "another etag, though nothing is in doubt"
             return
@@ -238,7 +238,7 @@ class Conformance(RuleBasedStateMachine):
         key = self.key(pick)
         stop = None if size_bytes is None else start + size_bytes
         try:
-            found = self.looked(self.read(key, start, stop, None))
+            found = self.observed(self.read(key, start, stop, None))
         except RangeNotSatisfiable:
             assert start and any(each is not None and start >= len(each.body) for each in self.may_be(key))
             return
@@ -289,7 +289,7 @@ class Conformance(RuleBasedStateMachine):
         assert all(0 < len(piece) <= PART_BYTES for piece in pieces)
         return fetched.about, fetched.start, fetched.stop, b"".join(pieces)
 
-    def looked(self, work: Any) -> Any:
+    def observed(self, work: Any) -> Any:
         """What was found: None if nothing is there, an error if an archive with faults gave no answer."""
         try:
             return self.run(work)
@@ -389,7 +389,7 @@ def test_a_list_is_in_the_byte_order_of_keys_whatever_they_are(kind: str, moto: 
         prefix = some[: data.draw(st.integers(0, len(some)))]
         token = data.draw(st.none() | st.sampled_from(keys))
 
-        async def story(archive: Archive) -> list[str]:
+        async def scenario(archive: Archive) -> list[str]:
             for key in keys:
                 await archive.put(key, b"")
             listed: list[str] = []
@@ -401,7 +401,7 @@ def test_a_list_is_in_the_byte_order_of_keys_whatever_they_are(kind: str, moto: 
             return listed
 
         with opened(kind, moto) as archive:
-            listed = archive.run(story(archive.archive))
+            listed = archive.run(scenario(archive.archive))
         wanted = sorted(key.encode() for key in keys if key.startswith(prefix))
         assert [key.encode() for key in listed] == [key for key in wanted if token is None or key > token.encode()]
 

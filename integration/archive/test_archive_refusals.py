@@ -24,7 +24,7 @@ def refuse_private(environ: dict[str, Any]) -> Fault | None:
 
 
 def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_path: Path) -> None:
-    """Row R1: the object stays set aside across restarts, does not count as lag, and can be retried or dropped."""
+    """Row R1: the object stays quarantined across restarts, does not count as lag, and can be retried or dropped."""
     with moto_server.running() as moto:
         nodes = tiered(moto, tmp_path, 1, mode="write_back", lag_s_max=LAG_S_MAX)
         moto.trouble = refuse_private
@@ -37,7 +37,7 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
             for name in ("a", "b//c"):
                 until_shipped(nodes)  # or the write may be refused for the lag
                 assert nodes.ask("n1", "PUT", f"/bucket/private/{name}", b"kept").status == 200
-            wait_until(lambda: (state()["quarantined"], state()["pending"]) == (2, 0), "it is not set aside")
+            wait_until(lambda: (state()["quarantined"], state()["pending"]) == (2, 0), "it is not quarantined")
             nodes.kill("n1")
             nodes.start("n1")
             assert (state()["quarantined"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)

@@ -97,7 +97,7 @@ def uploads(moto: Moto, archive: RemoteArchive) -> list[Any]:
 
 @pytest.mark.parametrize("fault", ("throttle", "fail", "cut", "lose"))
 def test_what_fails_for_a_while_is_done_after_all(fault: Fault, moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         for work in (
             lambda: archive.put("a", b"body"),
@@ -114,7 +114,7 @@ def test_what_fails_for_a_while_is_done_after_all(fault: Fault, moto: Moto) -> N
         assert there(moto, archive, "a") is None
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_what_fails_for_a_while_is_done_after_all(fault: Fault, moto: Moto) -> N
     ),
 )
 def test_a_permanent_failure_is_named_after_a_few_attempts(fault: Fault, kind: type[ArchiveError], moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         attempts = 1 if fault == "refuse" else LIMITS.attempts_max
         for work in (
@@ -147,12 +147,12 @@ def test_a_permanent_failure_is_named_after_a_few_attempts(fault: Fault, kind: t
         moto.trouble = lambda _: None
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("body", (b"body", LARGE), ids=("whole", "in parts"))
 def test_an_answer_that_is_lost_leaves_the_object_though_put_raised(body: bytes, moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         moto.trouble = lambda environ: "lose" if is_last_of_put(environ) else None
         with pytest.raises(ArchiveUnavailable):
@@ -160,7 +160,7 @@ def test_an_answer_that_is_lost_leaves_the_object_though_put_raised(body: bytes,
         assert there(moto, archive, "a") == body and uploads(moto, archive) == []
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def is_last_of_put(environ: dict[str, Any]) -> bool:
@@ -172,7 +172,7 @@ def is_last_of_put(environ: dict[str, Any]) -> bool:
 
 
 def test_a_conditional_put_that_meets_its_own_object_is_in_doubt_and_not_refused(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         moto.trouble = in_turn("lose", None)
         with pytest.raises(ArchiveUnavailable):
@@ -180,13 +180,13 @@ def test_a_conditional_put_that_meets_its_own_object_is_in_doubt_and_not_refused
         assert there(moto, archive, "a") == b"body"
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("fault", ("throttle", "fail", "cut", "refuse"))
 @pytest.mark.parametrize("part", range(1, LARGE_PARTS + 1))
 def test_a_part_that_fails_makes_no_object_and_leaves_no_upload(fault: Fault, part: int, moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         moto.trouble = in_turn(fault, of=f"partNumber={part}")
         with pytest.raises(ArchiveError):
@@ -195,11 +195,11 @@ def test_a_part_that_fails_makes_no_object_and_leaves_no_upload(fault: Fault, pa
         assert archive.metrics.uploads_left == 0
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_upload_that_cannot_be_aborted_is_counted(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         moto.trouble = in_turn("fail", of="uploadId")
         with pytest.raises(ArchiveUnavailable):
@@ -208,11 +208,11 @@ def test_an_upload_that_cannot_be_aborted_is_counted(moto: Moto) -> None:
         assert_moved(archive.metrics, metrics.ARCHIVE_UPLOADS_LEFT)
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_completion_that_says_200_and_means_500_is_a_failure(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         moto.trouble = lambda environ: "unsaid" if is_last_of_put(environ) else None
         with pytest.raises(ArchiveUnavailable):
@@ -220,7 +220,7 @@ def test_a_completion_that_says_200_and_means_500_is_a_failure(moto: Moto) -> No
         assert there(moto, archive, "a") is None and uploads(moto, archive) == []
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def hold_requests(moto: Moto, query: str = "") -> Event:
@@ -236,7 +236,7 @@ def hold_requests(moto: Moto, query: str = "") -> Event:
 
 
 def test_a_large_put_that_is_given_up_leaves_no_upload(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         released = hold_requests(moto, "partNumber=2")
         putting = asyncio.ensure_future(archive.put("a", LARGE))
@@ -248,11 +248,11 @@ def test_a_large_put_that_is_given_up_leaves_no_upload(moto: Moto) -> None:
         await archive.close()
         assert there(moto, archive, "a") is None and uploads(moto, archive) == []
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_bytes_that_are_damaged_on_the_way_are_not_the_end_of_a_body(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         await archive.put("a", b"body")
         await archive.put("large", LARGE, sha256=hashlib.sha256(LARGE).hexdigest())
@@ -262,11 +262,11 @@ def test_bytes_that_are_damaged_on_the_way_are_not_the_end_of_a_body(moto: Moto)
                 await read(archive, key)
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_bucket_that_is_not_there_is_no_missing_object(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_s3(s3_settings(moto, "no-such-bucket"), VirtualClock(), RealRandom(), LIMITS)
         for work in (
             archive.get("a"),
@@ -286,11 +286,11 @@ def test_a_bucket_that_is_not_there_is_no_missing_object(moto: Moto) -> None:
                 await work
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_outage_costs_no_more_requests_than_the_calls_and_the_budget(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, replace(LIMITS, retry_budget=10))
         moto.trouble = lambda _: "fail"
         moto.seen.clear()
@@ -301,11 +301,11 @@ def test_an_outage_costs_no_more_requests_than_the_calls_and_the_budget(moto: Mo
         moto.trouble = lambda _: None
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_the_circuit_opens_while_nobody_answers_and_closes_when_somebody_does(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         clock = VirtualClock()
         (port,) = free_ports(1)
         limits = replace(LIMITS, failures_max=3, pause_s=10, pause_max_s=20)
@@ -338,11 +338,11 @@ def test_the_circuit_opens_while_nobody_answers_and_closes_when_somebody_does(mo
         await archive.close()
         await gone.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_no_more_requests_are_under_way_than_there_are_threads(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, replace(LIMITS, in_flight_max=3))
         moto.hold_s = 0.02
         moto.most = 0
@@ -350,11 +350,11 @@ def test_no_more_requests_are_under_way_than_there_are_threads(moto: Moto) -> No
         assert 2 <= moto.most <= 3
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_threads_that_nobody_waits_for_any_more_count_too(moto: Moto) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, replace(ONCE, in_flight_max=2, attempt_s=0.05))
         released = hold_requests(moto)
         moto.most = 0
@@ -366,7 +366,7 @@ def test_threads_that_nobody_waits_for_any_more_count_too(moto: Moto) -> None:
         await archive.close()
         assert moto.most <= 2
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_no_request_blocks_the_event_loop(moto: Moto, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -377,7 +377,7 @@ def test_no_request_blocks_the_event_loop(moto: Moto, monkeypatch: pytest.Monkey
         threads.add(threading.current_thread().name.rpartition("_")[0])
         return send(self, request)
 
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         monkeypatch.setattr(botocore.httpsession.URLLib3Session, "send", watched)
         await archive.put("a", LARGE)
@@ -387,5 +387,5 @@ def test_no_request_blocks_the_event_loop(moto: Moto, monkeypatch: pytest.Monkey
         await archive.delete("a")
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert threads == {"archive"}

@@ -1,7 +1,7 @@
 """No request is sent to the archive long after its head was read: once others assume that it is dead, it must be.
 
-A node whose connection to the archive hangs holds back a request. Another node deletes the object, settles that in the
-archive, and forgets it. If the first node then sent its request, the object would stay in the archive for ever.
+A node whose connection to the archive hangs holds back a request. Another node deletes the object, finalizes that in
+the archive, and forgets it. If the first node then sent its request, the object would stay in the archive for ever.
 """
 
 from dataclasses import replace

@@ -79,8 +79,8 @@ def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Mot
     def all_are_there(keys: list[str]) -> None:
         with in_own_server(own_server) if kind == "own server" else opened(kind, moto) as archive:
             spelled = keys if archive.can_have_any_key else sorted({in_xml(key) for key in keys} - {""})
-            room = KEY_BYTES_MAX - len(f"{PREFIX}{BUCKET}/")
-            paths = [f"{BUCKET}/{key}" for key in spelled if len(key.encode()) <= room]
+            left_bytes = KEY_BYTES_MAX - len(f"{PREFIX}{BUCKET}/")
+            paths = [f"{BUCKET}/{key}" for key in spelled if len(key.encode()) <= left_bytes]
             cluster, importer = archive.run(taken_over(archive, paths))
             assert cluster.heads.keys() - {PROGRESS_PATH} == set(paths)
             assert (importer.progress.imported, importer.progress.left_out) == (len(paths), 0)
@@ -110,7 +110,7 @@ CAFE = "café".encode().decode("latin-1")
 
 @pytest.mark.parametrize("kind", ["directory", "simulated", "s3"])
 def test_an_object_is_taken_over_with_the_headers_tags_and_acl_it_was_written_with(kind: str, moto: Moto) -> None:
-    async def story(archive: Archive, headers: dict[str, str], body: bytes) -> Attributes:
+    async def scenario(archive: Archive, headers: dict[str, str], body: bytes) -> Attributes:
         head = Head(1, False, "e", len(body), "text/plain", 0, body, (), (), tuple(headers.items()))
         label = labels.label(head, "c1", "")
         about = {"content_type": label.content_type, "metadata": label.metadata, "headers": label.headers}
@@ -124,7 +124,7 @@ def test_an_object_is_taken_over_with_the_headers_tags_and_acl_it_was_written_wi
         @example({"content-encoding": "gzip", "x-amz-meta-u": CAFE}, b"x")
         @example({"x-amz-acl": "public-read", "x-amz-tagging": "a=b&caf%C3%A9="}, b"x")
         def all_come_back(headers: dict[str, str], body: bytes) -> None:
-            assert dict(archive.run(story(archive.archive, headers, body))) == headers
+            assert dict(archive.run(scenario(archive.archive, headers, body))) == headers
 
         all_come_back()
 
@@ -157,7 +157,7 @@ def test_what_no_client_could_ask_for_is_counted_and_named(moto: Moto) -> None:
 
 
 def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) -> None:
-    async def story(of: Opened) -> None:
+    async def scenario(of: Opened) -> None:
         cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
         await of.archive.put(settings.key_of("photos/private"), b"body")
         moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
@@ -175,4 +175,4 @@ def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) 
 
     before = moto.trouble
     with opened("s3", moto) as archive:
-        archive.run(story(archive))
+        archive.run(scenario(archive))

@@ -1,4 +1,4 @@
-"""`tracegen block` on other people's servers: it accuses no honest one, and catches those that lose data."""
+"""`tracegen block` on other people's servers: it passes correct ones, and catches those that lose data."""
 
 import os
 from pathlib import Path

@@ -55,7 +55,7 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
         assert contents(s3) == written
 
 
-def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_path: Path) -> None:
+def test_corruption_in_the_hot_tier_is_healed_and_corruption_in_the_archive_is_reported(tmp_path: Path) -> None:
     settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64}
     with running(node := Logged(tmp_path, 1, settings=settings, wal={"segment_bytes": 20_000})):
         s3, written = node.client(), {f"k{number}": os.urandom(50_000) for number in range(8)}

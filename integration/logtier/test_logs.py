@@ -17,8 +17,8 @@ from impl.logtier.log.remote import LogServer, RemoteLog
 from impl.storage.log.files import RealFiles
 from integration.support.registries import redis_server
 
-ROOM = 10**6
-Story = Callable[[OrderedLog], Awaitable[None]]
+BYTES_MAX = 10**6
+Scenario = Callable[[OrderedLog], Awaitable[None]]
 every_backend = pytest.mark.parametrize("backend", ["file", "server", pytest.param("redis", marks=pytest.mark.gate)])
 
 
@@ -41,13 +41,13 @@ async def opened(backend: str, directory: Path, secret: str = "secret") -> Async
         yield log
 
 
-def play(backend: str, directory: Path, *stories: Story) -> None:
-    """The log restarts between the stories."""
+def play(backend: str, directory: Path, *scenarios: Scenario) -> None:
+    """The log restarts between the scenarios."""
 
     async def run() -> None:
-        for story in stories:
+        for scenario in scenarios:
             async with opened(backend, directory) as log:
-                await story(log)
+                await scenario(log)
 
     asyncio.run(run())
 
@@ -63,8 +63,8 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
     token = 2**62 + 1
 
     async def write(log: OrderedLog) -> None:
-        assert await log.append(blind(1, 2), ROOM) == [1, 2]
-        assert await log.append(blind(token, 4, 5), ROOM) == [3, 4, 5]
+        assert await log.append(blind(1, 2), BYTES_MAX) == [1, 2]
+        assert await log.append(blind(token, 4, 5), BYTES_MAX) == [3, 4, 5]
         assert (await log.trim(5)).trimmed == 0
         assert [(await log.release(seq)).lwm for seq in (3, 1)] == [3, 3]
         assert await log.elect("a", 0.001) == 1
@@ -73,16 +73,16 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
 
     async def read(log: OrderedLog) -> None:
         marks = LogWatermarks(last=5, lwm=3, trimmed=3, term=1, size_bytes=18)
-        assert await log.fetch(3, ROOM) == FetchedEntries(marks, token, [(4, b"payload 4"), (5, b"payload 5")])
+        assert await log.fetch(3, BYTES_MAX) == FetchedEntries(marks, token, [(4, b"payload 4"), (5, b"payload 5")])
         assert await log.fetch(4, 0) == FetchedEntries(marks, 4, [])
-        assert await log.fetch(2, ROOM) == await log.fetch(6, ROOM) == FetchedEntries(marks, 0, [])
+        assert await log.fetch(2, BYTES_MAX) == await log.fetch(6, BYTES_MAX) == FetchedEntries(marks, 0, [])
         assert await log.elect("b", 60) == 2
         assert (await log.release(99)).lwm == 5
         await log.trim(5)
 
     async def go_on(log: OrderedLog) -> None:
-        assert await log.append(blind(6), ROOM) == [6]
-        assert (await log.fetch(5, ROOM)).previous == 5
+        assert await log.append(blind(6), BYTES_MAX) == [6]
+        assert (await log.fetch(5, BYTES_MAX)).previous == 5
 
     play(backend, tmp_path, write, read, go_on)
 
@@ -93,41 +93,41 @@ def test_an_entry_is_taken_only_if_its_writer_has_read_the_last_of_its_stripe(ba
         return AppendRequest(1, stripe, read_at, b"x")
 
     async def first(log: OrderedLog) -> None:
-        assert await log.append([of(7, 0), of(7, 0), of(8, 0), of(9, 1)], ROOM) == [1, CONFLICT, 2, CONFLICT]
+        assert await log.append([of(7, 0), of(7, 0), of(8, 0), of(9, 1)], BYTES_MAX) == [1, CONFLICT, 2, CONFLICT]
 
     async def second(log: OrderedLog) -> None:
-        assert await log.append([of(8, 1), of(7, 1)], ROOM) == [CONFLICT, 3]
+        assert await log.append([of(8, 1), of(7, 1)], BYTES_MAX) == [CONFLICT, 3]
         await log.release(3)
         await log.trim(3)
 
     async def third(log: OrderedLog) -> None:
-        assert await log.append([of(7, 2), of(7, 3)], ROOM) == [CONFLICT, 4]
+        assert await log.append([of(7, 2), of(7, 3)], BYTES_MAX) == [CONFLICT, 4]
 
     play(backend, tmp_path, first, second, third)
 
 
 @every_backend
-def test_a_full_log_has_room_again_once_it_is_trimmed(backend: str, tmp_path: Path) -> None:
-    async def story(log: OrderedLog) -> None:
+def test_a_full_log_has_space_again_once_it_is_trimmed(backend: str, tmp_path: Path) -> None:
+    async def scenario(log: OrderedLog) -> None:
         assert [await log.append(blind(token), 10) for token in (1, 2, 3)] == [[1], [2], [FULL]]
         await log.release(1)
         await log.trim(1)
         assert await log.append(blind(3), 10) == [3]
 
-    play(backend, tmp_path, story)
+    play(backend, tmp_path, scenario)
 
 
 @every_backend
 def test_a_lease_has_one_holder_and_a_subscriber_wakes_for_an_entry(backend: str, tmp_path: Path) -> None:
-    async def story(log: OrderedLog) -> None:
+    async def scenario(log: OrderedLog) -> None:
         assert [await log.elect(name, 60) for name in "aba"] == [1, 0, 1]
         waiting = asyncio.create_task(log.wait(0, 600))
         await log.wait(0, 0.05)
         assert not waiting.done()
-        await log.append(blind(1), ROOM)
+        await log.append(blind(1), BYTES_MAX)
         await asyncio.wait_for(waiting, 10)
 
-    play(backend, tmp_path, story)
+    play(backend, tmp_path, scenario)
 
 
 @every_backend
@@ -136,77 +136,81 @@ def test_only_an_empty_log_can_be_seeded(backend: str, tmp_path: Path) -> None:
         assert [await log.seed(seq, 5, 9) for seq in (2 * 10**15, 1)] == [True, False]
 
     async def use(log: OrderedLog) -> None:
-        assert await log.append(blind(1), ROOM) == [2 * 10**15 + 1]
-        assert (await log.fetch(2 * 10**15, ROOM)).previous == 5
+        assert await log.append(blind(1), BYTES_MAX) == [2 * 10**15 + 1]
+        assert (await log.fetch(2 * 10**15, BYTES_MAX)).previous == 5
         assert await log.elect("a", 1) == 10
 
     play(backend, tmp_path, seed, use)
 
 
 @pytest.mark.parametrize(
-    ("offset", "rot"), [(20, b"?"), (8, b"\1"), (11, b"\x7f"), (8, bytes(20))], ids=["body", "short", "long", "zeros"]
+    ("offset", "damage"),
+    [(20, b"?"), (8, b"\1"), (11, b"\x7f"), (8, bytes(20))],
+    ids=["body", "short", "long", "zeros"],
 )
-def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path, offset: int, rot: bytes) -> None:
+def test_corruption_in_the_middle_of_a_file_log_is_not_taken_for_its_end(
+    tmp_path: Path, offset: int, damage: bytes
+) -> None:
     async def write(log: OrderedLog) -> None:
-        await log.append(blind(1), ROOM)
-        await log.append(blind(2), ROOM)
+        await log.append(blind(1), BYTES_MAX)
+        await log.append(blind(2), BYTES_MAX)
 
     async def read(log: OrderedLog) -> None:
         with pytest.raises(LogUnavailable, match="bad record"):
-            await log.fetch(0, ROOM)
+            await log.fetch(0, BYTES_MAX)
 
     play("file", tmp_path, write)
     (file,) = tmp_path.iterdir()
     corrupt = bytearray(file.read_bytes())
-    corrupt[offset : offset + len(rot)] = rot
+    corrupt[offset : offset + len(damage)] = damage
     file.write_bytes(corrupt)
     play("file", tmp_path, read)
     assert file.read_bytes() == corrupt
 
 
 def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened("server", tmp_path, "guessed") as log:
-            await log.fetch(0, ROOM)
+            await log.fetch(0, BYTES_MAX)
 
     with pytest.raises(LogUnavailable, match="another secret"):
-        asyncio.run(story())
+        asyncio.run(scenario())
 
 
-def test_strangers_get_no_proof_to_guess_the_secret_by_and_cannot_crowd_out_a_node(
+def test_outsiders_get_no_proof_to_guess_the_secret_by_and_cannot_crowd_out_a_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote, "CONNECTIONS_MAX", 4)
     monkeypatch.setattr(remote, "GREETINGS_MAX", 4)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened("file", tmp_path) as served:
             listener = await asyncio.start_server(LogServer(served, "secret").serve, "127.0.0.1", 0)
             address = listener.sockets[0].getsockname()
-            strangers = [await asyncio.open_connection(*address) for _ in range(4)]
-            for reader, _ in strangers:
+            outsiders = [await asyncio.open_connection(*address) for _ in range(4)]
+            for reader, _ in outsiders:
                 await reader.readexactly(32)
             node = RemoteLog(address[0], address[1], "secret", 30)
-            assert await node.append(blind(1), ROOM) == [1]
-            assert await strangers[0][0].read() == b""
-            strangers[-1][1].write(bytes(64))
-            assert not any(await strangers[-1][0].read())
-            for _, writer in strangers:
+            assert await node.append(blind(1), BYTES_MAX) == [1]
+            assert await outsiders[0][0].read() == b""
+            outsiders[-1][1].write(bytes(64))
+            assert not any(await outsiders[-1][0].read())
+            for _, writer in outsiders:
                 writer.close()
             await node.close()
             listener.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.gate
 def test_a_redis_that_could_lose_entries_is_refused(tmp_path: Path) -> None:
-    async def story(url: str) -> None:
+    async def scenario(url: str) -> None:
         log = RedisLog(url, "", "test", 30)
         try:
-            await log.fetch(0, ROOM)
+            await log.fetch(0, BYTES_MAX)
         finally:
             await log.close()
 
     with redis_server(tmp_path) as server, pytest.raises(LogUnavailable, match="appendonly no"):
-        asyncio.run(story(server.url))
+        asyncio.run(scenario(server.url))

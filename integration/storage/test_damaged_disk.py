@@ -63,8 +63,8 @@ def test_a_node_that_finds_its_disk_damaged_takes_over_what_the_others_have(tmp_
         assert (nodes.get("n2", "kept").body, nodes.get("n2", "later").body) == (b"before", b"meanwhile")
 
 
-def test_events_that_rot_before_they_are_in_the_trace_accuse_nobody(tmp_path: Path) -> None:
-    """The trace goes on with a new life of the node, and not with what has rotted."""
+def test_events_that_are_corrupted_before_they_are_in_the_trace_cause_no_false_positive(tmp_path: Path) -> None:
+    """The trace goes on with a new disk generation of the node, and not with what is corrupt."""
     run = run_of_processes(tmp_path / "run", str(Path(__file__).with_name("corrupt-events.toml")))
     verdict = verify(run, Options())
     assert verdict.status == "accepted", verdict.reasons

@@ -1,6 +1,7 @@
-"""Nodes that lost their disks: each learns which life it begins, catches up, and is a full member again.
+"""Nodes that lost their disks: each learns which disk generation it begins, catches up, and is a full member again.
 
-A node begins no life before enough others have reported which one it is, and does not vote before it has their state.
+A node begins no disk generation before enough others have reported which one it is, and does not vote before it has
+their state.
 """
 
 import re
@@ -38,13 +39,14 @@ def behind(nodes: Nodes, node: str, disk: str = "") -> int:
 
 
 def known(nodes: Nodes, node: str, of: str) -> int:
-    """The life of another node, as recorded on this node's disk."""
+    """The disk generation of another node, as recorded on this node's disk."""
     return query_number(
-        nodes.disk(node) / "registers.db", f"SELECT coalesce(max(life), 0) FROM lives WHERE node = '{of}'"
+        nodes.disk(node) / "registers.db",
+        f"SELECT coalesce(max(disk_generation), 0) FROM disk_generations WHERE node = '{of}'",
     )
 
 
-def test_the_nodes_of_a_new_cluster_are_in_their_first_life_and_know_it_of_each_other(nodes: Nodes) -> None:
+def test_the_nodes_of_a_new_cluster_are_in_their_first_disk_generation_and_know_it_of_each_other(nodes: Nodes) -> None:
     for node in nodes.names:
         assert (disk_generation(nodes, node), behind(nodes, node)) == (1, 0)
         for other in set(nodes.names) - {node}:
@@ -92,7 +94,7 @@ def test_one_of_two_nodes_loses_its_disk_and_both_serve_every_acknowledged_write
             assert nodes.put(node, "kept/2", b"again").status == 201
 
 
-def test_a_body_that_rotted_on_the_only_other_node_keeps_the_cluster_from_nothing_else(tmp_path: Path) -> None:
+def test_a_body_that_is_corrupt_on_the_only_other_node_keeps_the_cluster_from_nothing_else(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 2)) as nodes:
         assert nodes.put("n1", "good", b"good").status == 201
         before = set(nodes.disk("n1").rglob("slots/**/*"))
@@ -185,7 +187,7 @@ def test_a_disk_that_was_replaced_and_comes_back_is_caught_up_as_an_empty_one_is
     for node in ("n1", "n3"):  # they have been introduced to the disk that replaced it
         assert nodes.stop(node) == 0
         connection = apsw.Connection(str(nodes.disk(node) / "registers.db"))
-        connection.execute("UPDATE lives SET life = 2 WHERE node = 'n2'")
+        connection.execute("UPDATE disk_generations SET disk_generation = 2 WHERE node = 'n2'")
         connection.close()
     nodes.start("n1", "n3")
     old.rename(nodes.disk("n2"))

@@ -80,13 +80,13 @@ def test_a_simulated_disk_is_migrated_through_kills_and_power_cuts(tmp_path: Pat
     assert not list(tmp_path.iterdir())
 
 
-def test_a_simulated_disk_without_room_for_the_backup_keeps_its_format(tmp_path: Path) -> None:
+def test_a_simulated_disk_without_space_for_the_backup_keeps_its_format(tmp_path: Path) -> None:
     disk = SimDisk("migration-full", random.Random(0))
     file = tmp_path / "registers.db"
     try:
         make_old(file, old_rows(), vfs=disk.vfs)
         disk.free_bytes = 6000
-        with pytest.raises(DiskFull, match="no room for a backup"):
+        with pytest.raises(DiskFull, match="no space for a backup"):
             database.open_database(file, vfs=disk.vfs)
         disk.free_bytes = None
         connection = apsw.Connection(str(file), vfs=disk.vfs)

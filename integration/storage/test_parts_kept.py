@@ -47,7 +47,7 @@ def digest(body: bytes) -> str:
     return hashlib.sha256(body).hexdigest()
 
 
-def test_a_part_that_rots_or_vanishes_is_had_anew_though_nobody_reads_it(nodes: KeepingNodes) -> None:
+def test_a_part_that_is_corrupted_or_vanishes_is_fetched_again_though_nobody_reads_it(nodes: KeepingNodes) -> None:
     corrupt, lost = LARGE + b"corrupt", LARGE + b"lost"
     for path, body in (("corrupt", corrupt), ("lost", lost)):
         assert nodes.put("n1", path, body).status == 201
@@ -63,7 +63,7 @@ def test_a_part_that_rots_or_vanishes_is_had_anew_though_nobody_reads_it(nodes: 
     assert nodes.counted("n2", "amberio_scrub")["corrupt"] == 1
 
 
-def test_a_small_body_that_rots_in_its_row_is_written_anew(nodes: KeepingNodes) -> None:
+def test_a_small_body_that_is_corrupted_in_its_row_is_rewritten(nodes: KeepingNodes) -> None:
     body = b"a body that rides in the head"
     assert nodes.put("n1", "small", body).status == 201
     assert nodes.ask("n1", "PUT", "/bucket").status == 200

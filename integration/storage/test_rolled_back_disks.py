@@ -1,4 +1,4 @@
-"""An old copy of a data directory is put back: its node detects that before it votes, and catches up as after a loss.
+"""A data directory is rolled back: its node detects that before it votes, and catches up as after a loss.
 
 Otherwise it would vote for a past without the writes acknowledged since.
 """
@@ -41,7 +41,7 @@ def wait_until_outdated(copy: Path, disk: str, observer: Path) -> None:
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[Nodes]:
-    """Three stopped nodes. Only n1 has the last write; n2 has an old copy, which n3 can detect."""
+    """Three stopped nodes. Only n1 has the last write; n2 has a rolled-back disk, which n3 can detect."""
     with running(Nodes(tmp_path, 3)) as nodes:
         assert nodes.put("n1", "p", b"old").status == 201
         copy = snapshot(nodes, "n2")
@@ -74,7 +74,7 @@ def is_answered(nodes: Nodes, node: str) -> bool:
     return health.status == 200 or health.code == "NoQuorum"
 
 
-def test_an_acknowledged_write_outlives_an_old_copy_of_a_replica_that_had_accepted_it(nodes: Nodes) -> None:
+def test_an_acknowledged_write_outlives_the_rollback_of_a_replica_that_had_accepted_it(nodes: Nodes) -> None:
     nodes.start("n3")
     with running_alone(nodes, "n2"):
         wait_for_health_text(nodes, "n2", "waits for n1")
@@ -87,7 +87,7 @@ def test_an_acknowledged_write_outlives_an_old_copy_of_a_replica_that_had_accept
 
 
 @pytest.mark.deep
-def test_an_old_copy_that_no_node_could_recognise_at_its_start_stops_once_one_can(nodes: Nodes) -> None:
+def test_a_rolled_back_disk_that_no_node_could_recognise_at_its_start_stops_once_one_can(nodes: Nodes) -> None:
     with running_alone(nodes, "n2") as trusting:
         wait_until(lambda: is_answered(nodes, "n2"))
         nodes.start("n3")
@@ -97,7 +97,7 @@ def test_an_old_copy_that_no_node_could_recognise_at_its_start_stops_once_one_ca
         wait_for_health_text(nodes, "n2", "waits for n1")
 
 
-def test_an_old_copy_is_recognised_though_it_lacks_only_the_last_write_before_a_crash(tmp_path: Path) -> None:
+def test_a_rolled_back_disk_is_recognised_though_it_lacks_only_the_last_write_before_a_crash(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3)) as nodes:
         assert nodes.put("n1", "p", b"old").status == 201
         for coordinator in ("n1", "n2"):
@@ -114,8 +114,8 @@ def test_an_old_copy_is_recognised_though_it_lacks_only_the_last_write_before_a_
             assert nodes.get("n2", "p").body == coordinator.encode()
 
 
-def test_an_old_copy_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
-    """So it is after a kill between setting aside two old copies, and if one disk was replaced and one put back."""
+def test_a_rolled_back_disk_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
+    """As after a kill between quarantining two disks, or if one disk was replaced and one rolled back."""
     with running(Nodes(tmp_path, 3, disk_names=("a", "b"))) as nodes:
         paths = [f"p/{number}" for number in range(16)]
         for path in paths:
@@ -128,7 +128,7 @@ def test_an_old_copy_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
         shutil.rmtree(nodes.disk("n2"))
         shutil.copytree(copy / "b", nodes.disk("n2") / "b")
         nodes.start("n2")
-        assert list((nodes.disk("n2") / "b").glob("registers.db.old-copy-*")), "it is set aside"
+        assert list((nodes.disk("n2") / "b").glob("registers.db.old-copy-*")), "it is quarantined"
         wait_until_caught_up(nodes, "n2")
         assert [disk_generation(nodes, "n2", disk) for disk in ("a", "b")] == [2, 2]
         nodes.kill("n1")

@@ -252,7 +252,7 @@ async def respond_to(request: Request, operation: Operation) -> Response:
     finally:
         arrival.at_ms = 0
         if named is not None:
-            named.is_answered = True
+            named.is_finished = True
 
 
 async def read_body(request: Request, limit_bytes: int) -> bytes:

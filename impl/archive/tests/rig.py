@@ -27,15 +27,15 @@ class Clock:
         await asyncio.sleep(0)
 
 
-class Chance:
+class FixedRandom:
     """Always returns the same random number, and numbers its tokens."""
 
     def __init__(self, jitter: float = 0.5) -> None:
-        self._rng = jitter
+        self._jitter = jitter
         self._tokens = 0
 
     def uniform(self) -> float:
-        return self._rng
+        return self._jitter
 
     def token(self) -> str:
         self._tokens += 1

@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 from impl.archive.directory import open_directory
 from impl.archive.interface import ALWAYS, ArchiveCondition
 from impl.archive.retries import ArchiveLimits
-from impl.archive.tests.rig import Chance, Clock
+from impl.archive.tests.rig import Clock, FixedRandom
 from impl.archive.tree import ArchiveTree, ObjectMetadata
 from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import (
@@ -81,7 +81,7 @@ def leftovers(root: Path) -> list[str]:
 # -- crashes
 
 A, B, C = b"first" * 20, b"second" * 20, b"third" * 20
-STORY: Sequence[tuple[str, tuple[bytes, ...] | None]] = (
+SCENARIO: Sequence[tuple[str, tuple[bytes, ...] | None]] = (
     ("a", (A,)),
     ("a", (B, C)),
     ("deep/er/b", (A, B)),
@@ -105,7 +105,7 @@ def live_until(root: Path, calls: int) -> int:
         try:
             sys.addaudithook(count)
             tree = opened(root)
-            for key, bodies in STORY:
+            for key, bodies in SCENARIO:
                 if bodies is None:
                     tree.delete(key, None)
                 else:
@@ -124,7 +124,7 @@ def live_until(root: Path, calls: int) -> int:
 
 def states(steps: int) -> dict[str, bytes | None]:
     found: dict[str, bytes | None] = {"a": None, "deep/er/b": None}
-    for key, bodies in STORY[:steps]:
+    for key, bodies in SCENARIO[:steps]:
         found[key] = None if bodies is None else b"".join(bodies)
     return found
 
@@ -144,7 +144,7 @@ def test_a_crash_at_any_call_leaves_objects_whole_and_nothing_else() -> None:
             tree.close()
             assert found in (states(steps), states(steps + 1)), f"crashed at call {calls}, after {steps} steps"
             assert leftovers(root) == [], f"crashed at call {calls}, after {steps} steps"
-    assert crashes > 80, "the story was not interrupted everywhere"
+    assert crashes > 80, "the scenario was not interrupted everywhere"
 
 
 def test_files_of_a_live_writer_are_not_swept(tmp_path: Path) -> None:
@@ -254,7 +254,7 @@ def test_readers_see_one_object_or_the_other_while_it_is_replaced_and_deleted(tm
     assert faults == []
 
 
-# -- rot, and disks that fail
+# -- corruption, and disks that fail
 
 
 @settings(max_examples=60, deadline=None)
@@ -313,7 +313,7 @@ class FailingDisk(RealDisk):
     ((errno.ENOSPC, ArchiveRefused), (errno.EROFS, ArchiveRefused), (errno.EIO, ArchiveUnavailable)),
 )
 def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[ArchiveError], tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         disk = FailingDisk()
         archive = await open_directory(tmp_path, RealClock(), RealRandom(), LIMITS, disk)
         await archive.put("a", A)
@@ -326,12 +326,12 @@ def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[Ar
         assert b"".join([piece async for piece in fetched.chunks]) == A
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert leftovers(tmp_path) == []
 
 
 def test_a_put_that_is_refused_leaves_no_part_behind(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_directory(tmp_path, RealClock(), RealRandom(), LIMITS)
         await archive.put("a", A)
         for body in (b"small", B):
@@ -342,7 +342,7 @@ def test_a_put_that_is_refused_leaves_no_part_behind(tmp_path: Path) -> None:
         assert [path.name for path in next((tmp_path / "notes").iterdir()).iterdir()] == ["lock"]
         await archive.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 # -- what is no archive
@@ -351,19 +351,19 @@ def test_a_put_that_is_refused_leaves_no_part_behind(tmp_path: Path) -> None:
 def test_what_is_no_archive_is_refused_and_left_alone(tmp_path: Path) -> None:
     strange, other = tmp_path / "strange", tmp_path / "other"
     strange.mkdir()
-    (strange / "thesis.tex").write_text("my life's work")
+    (strange / "thesis.tex").write_text("years of work")
     other.mkdir()
     (other / "format").write_text("amberio archive 99\n")
     for root, message in ((strange, "thesis.tex"), (other, "another format")):
         with pytest.raises(ArchiveRefused, match=message):
-            asyncio.run(open_directory(root, Clock(), Chance()))
+            asyncio.run(open_directory(root, Clock(), FixedRandom()))
     assert [path.name for path in strange.iterdir()] == ["thesis.tex"]
 
 
 def test_an_archive_that_is_away_is_waited_for_and_no_other_is_made_where_it_was_mounted(tmp_path: Path) -> None:
     root, elsewhere = tmp_path / "mount", tmp_path / "elsewhere"
 
-    async def story() -> None:
+    async def scenario() -> None:
         archive = await open_directory(root, RealClock(), RealRandom(), LIMITS)
         with pytest.raises(ArchiveUnavailable, match="no directory"):
             await archive.put("a", A)
@@ -384,4 +384,4 @@ def test_an_archive_that_is_away_is_waited_for_and_no_other_is_made_where_it_was
         await archive.close()
         await again.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -54,7 +54,7 @@ RESPONSES = (
 )
 
 
-def answer(status: int, code: str, headers: dict[str, str] | None = None, to: str = "PutObject") -> ClientError:
+def error_response(status: int, code: str, headers: dict[str, str] | None = None, to: str = "PutObject") -> ClientError:
     about = {"HTTPStatusCode": status, "HTTPHeaders": headers or {}}
     return ClientError({"Error": {"Code": code, "Message": "no"}, "ResponseMetadata": about}, to)
 
@@ -63,7 +63,7 @@ def answer(status: int, code: str, headers: dict[str, str] | None = None, to: st
     ("status", "code", "kind"), RESPONSES, ids=lambda value: str(getattr(value, "__name__", value))
 )
 def test_each_answer_has_its_meaning(status: int, code: str, kind: type[AmberioError]) -> None:
-    error = as_archive_error(answer(status, code), "put_object a")
+    error = as_archive_error(error_response(status, code), "put_object a")
     assert type(error) is kind
     assert "put_object a" in str(error) and str(status) in str(error)
 
@@ -88,13 +88,13 @@ def test_each_failure_of_botocore_has_its_meaning(error: Exception, kind: type[A
 
 def test_throttling_has_the_delay_of_the_retry_after_header() -> None:
     for header, after_s in (("7", 7.0), ("", None), ("Fri, 31 Dec 1999 23:59:59 GMT", None)):
-        error = as_archive_error(answer(503, "SlowDown", {"retry-after": header}), "put_object a")
+        error = as_archive_error(error_response(503, "SlowDown", {"retry-after": header}), "put_object a")
         assert isinstance(error, ArchiveThrottled) and error.after_s == after_s
 
 
 def test_a_503_without_a_body_is_throttling_and_with_one_its_code_decides() -> None:
-    assert type(as_archive_error(answer(503, "503", to="HeadObject"), "head_object a")) is ArchiveThrottled
-    assert type(as_archive_error(answer(503, "503", to="PutObject"), "put_object a")) is ArchiveUnavailable
+    assert type(as_archive_error(error_response(503, "503", to="HeadObject"), "head_object a")) is ArchiveThrottled
+    assert type(as_archive_error(error_response(503, "503", to="PutObject"), "put_object a")) is ArchiveUnavailable
 
 
 def test_a_missing_bucket_is_never_taken_for_a_missing_object() -> None:

@@ -18,7 +18,7 @@ def test_retries_are_never_more_than_the_budget_and_a_share_of_the_answers(event
         if event == "take":
             taken += budget.take()
         else:
-            budget.answered()
+            budget.refill()
             responses += 1
         assert taken <= LIMITS.retry_budget + LIMITS.retries_per_response * responses
         assert 0 <= budget.left <= LIMITS.retry_budget
@@ -28,7 +28,7 @@ def test_a_used_up_budget_comes_back_with_answers() -> None:
     budget = RetryBudget(LIMITS)
     assert [budget.take() for _ in range(6)] == [True] * 5 + [False]
     for _ in range(4):
-        budget.answered()
+        budget.refill()
     assert [budget.take(), budget.take()] == [True, False]
 
 
@@ -45,7 +45,7 @@ SHOWN = {"alive": True, "dead": False, "unknown": None}
 def test_the_circuit_lets_all_through_or_none_or_one(events: list[tuple[str, float]], data: st.DataObject) -> None:
     breaker = Breaker(replace(LIMITS, failures_max=2))
     now_s = 0.0
-    unsettled: list[tuple[int, str]] = []  # with the state in which each was issued
+    outstanding: list[tuple[int, str]] = []  # with the state in which each was issued
     for event, passes_s in events:
         now_s += passes_s
         before, wait_s = breaker.state, breaker.wait_s(now_s)
@@ -55,48 +55,48 @@ def test_the_circuit_lets_all_through_or_none_or_one(events: list[tuple[str, flo
             is_let = {"closed": True, "half-open": False, "open": wait_s == 0}[before]
             assert (permit is not None) == is_let
             if permit is not None:
-                unsettled.append((permit, breaker.state))
-        elif unsettled:
-            permit, given_in = unsettled.pop(data.draw(st.integers(0, len(unsettled) - 1)))
-            breaker.settle(permit, now_s, is_alive=SHOWN[event])
+                outstanding.append((permit, breaker.state))
+        elif outstanding:
+            permit, given_in = outstanding.pop(data.draw(st.integers(0, len(outstanding) - 1)))
+            breaker.report(permit, now_s, is_alive=SHOWN[event])
             if given_in != before:
                 is_as_before = breaker.state == before and breaker.wait_s(now_s) == wait_s
                 assert is_as_before, "what was sent in another state says nothing of this one"
             elif before == "half-open":
                 assert breaker.state == ("closed" if event == "alive" else "open")
-        assert sum(given_in == "half-open" for _, given_in in unsettled) <= 1
+        assert sum(given_in == "half-open" for _, given_in in outstanding) <= 1
 
 
 def test_failures_in_a_row_open_the_circuit_and_an_answer_among_them_does_not() -> None:
     breaker = Breaker(LIMITS)
     for is_alive in (False, False, True, False, False, None):
-        settle(breaker, 0.0, is_alive=is_alive)
+        report(breaker, 0.0, is_alive=is_alive)
     assert breaker.opened == 0
-    settle(breaker, 0.0, is_alive=False)
+    report(breaker, 0.0, is_alive=False)
     assert breaker.opened == 1 and breaker.state == "open"
 
 
 def test_the_pause_doubles_with_each_probe_in_vain_and_an_answer_forgets_them() -> None:
     breaker = Breaker(LIMITS)
     for _ in range(LIMITS.failures_max):
-        settle(breaker, 0.0, is_alive=False)
+        report(breaker, 0.0, is_alive=False)
     now_s = 0.0
     for pause_s in (1.0, 2.0, 4.0, 6.0, 6.0):
         assert breaker.wait_s(now_s) == pause_s
         assert breaker.admit(now_s + pause_s - 0.01) is None
         now_s += pause_s
-        settle(breaker, now_s, is_alive=False)
-    settle(breaker, now_s + 6.0, is_alive=True)
+        report(breaker, now_s, is_alive=False)
+    report(breaker, now_s + 6.0, is_alive=True)
     assert breaker.state == "closed"
     for _ in range(LIMITS.failures_max):
-        settle(breaker, now_s, is_alive=False)
+        report(breaker, now_s, is_alive=False)
     assert breaker.wait_s(now_s) == LIMITS.pause_s
 
 
-def test_a_probe_that_nobody_waited_for_makes_room_for_another_at_once() -> None:
+def test_a_probe_that_nobody_waited_for_makes_way_for_another_at_once() -> None:
     breaker = Breaker(replace(LIMITS, failures_max=1))
-    settle(breaker, 0.0, is_alive=False)
-    settle(breaker, 1.0, is_alive=None)
+    report(breaker, 0.0, is_alive=False)
+    report(breaker, 1.0, is_alive=None)
     assert breaker.state == "open" and breaker.opened == 1
     assert breaker.admit(1.0) is not None
 
@@ -108,7 +108,7 @@ def test_the_wait_before_a_retry_grows_and_is_bounded(attempt: int, jitter: floa
     assert wait_s <= backoff_s(LIMITS, attempt + 1, jitter)
 
 
-def settle(breaker: Breaker, now_s: float, *, is_alive: bool | None) -> None:
+def report(breaker: Breaker, now_s: float, *, is_alive: bool | None) -> None:
     permit = breaker.admit(now_s)
     assert permit is not None
-    breaker.settle(permit, now_s, is_alive=is_alive)
+    breaker.report(permit, now_s, is_alive=is_alive)

@@ -91,9 +91,9 @@ def test_a_shard_with_any_bit_flipped_or_any_end_cut_is_refused(code: Code, body
     assert shard.parse(one.name, file) == one
     bit = data.draw(st.integers(0, 8 * len(file) - 1))
     flipped = (int.from_bytes(file) ^ 1 << bit).to_bytes(len(file))
-    for spoilt in (flipped, file[: bit // 8], file + b"\0"):
+    for damaged in (flipped, file[: bit // 8], file + b"\0"):
         with pytest.raises(ChecksumMismatch):
-            shard.parse(one.name, spoilt)
+            shard.parse(one.name, damaged)
 
 
 def test_a_shard_under_the_name_of_another_is_refused() -> None:

@@ -54,12 +54,12 @@ class EtcdRegistry:
             f"registry: etcd does not answer: {'; '.join(failures)}; check registry.etcd.endpoints, or start it"
         )
 
-    def _decided(self, answer: Mapping[str, Any], record: bytes) -> tuple[bytes, bool]:
+    def _decided(self, response: Mapping[str, Any], record: bytes) -> tuple[bytes, bool]:
         """What the transaction came to."""
-        if answer.get("succeeded"):
+        if response.get("succeeded"):
             return record, True
         try:
-            return base64.b64decode(answer["responses"][0]["response_range"]["kvs"][0]["value"]), False
+            return base64.b64decode(response["responses"][0]["response_range"]["kvs"][0]["value"]), False
         except (KeyError, IndexError, TypeError, ValueError):
             raise RegistryUnavailable(
                 f"registry: {self.name} answered what cannot be understood; is it an etcd of version 3.4 or above?"
@@ -92,5 +92,5 @@ def _text(raw: bytes) -> str:
 
 
 def _brief(error: Exception) -> str:
-    """What went wrong, without urllib3's own objects, which its texts begin with."""
+    """The cause, without urllib3's own objects, which its texts begin with."""
     return str(error).rpartition(">: ")[2] or type(error).__name__

@@ -82,7 +82,7 @@ class RegistersDouble:
 
 
 class KnownDouble:
-    """What a node's disk knows of lives; `gate` holds what is to be learnt while unset."""
+    """What a node's disk knows of disk generations; `gate` holds what is to be learnt while unset."""
 
     def __init__(self, disk_generation: int = 1, **disk_generations: int) -> None:
         self.disk_generation = disk_generation
@@ -148,7 +148,7 @@ class Front(asyncio.Protocol):
             self._server.upgrade(Upgrade(head), self._transport, leftover)
 
 
-class Answering:
+class Responder:
     """The node that answers, on a port of its own; it may stop and start again. It dials nobody."""
 
     nodes = ("n1", "n3")
@@ -200,7 +200,7 @@ def endpoint_of(
     network: Network | None = None,
     before_bytes: Callable[[], None] = lambda: None,
 ) -> Endpoint:
-    """A node's end of its links, with a disk that knows these lives."""
+    """A node's end of its links, with a disk that knows these disk generations."""
     return Endpoint(
         identity,
         secret,
@@ -240,18 +240,18 @@ def peers_of(
 
 
 @asynccontextmanager
-async def connected() -> AsyncIterator[tuple[Peers, Answering]]:
+async def connected() -> AsyncIterator[tuple[Peers, Responder]]:
     """Peers that have reached the answering node."""
-    answering = Answering()
-    await answering.start()
-    peers = peers_of(answering.port)
+    responder = Responder()
+    await responder.start()
+    peers = peers_of(responder.port)
     peers.open()
     try:
-        await until(lambda: is_up(peers) and len(answering.dialled) == 2)
-        yield peers, answering
+        await until(lambda: is_up(peers) and len(responder.dialled) == 2)
+        yield peers, responder
     finally:
         await peers.close()
-        await answering.stop()
+        await responder.stop()
 
 
 def is_up(peers: Peers) -> bool:

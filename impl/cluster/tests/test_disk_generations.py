@@ -1,4 +1,4 @@
-"""Links between lives: a lost disk's messages are ignored, and a life is recorded before its messages count."""
+"""A lost disk's messages are ignored, and a disk generation is recorded before its messages count."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -8,7 +8,7 @@ import pytest
 
 from impl.cluster import endpoint
 from impl.cluster.peers import Peers
-from impl.cluster.tests.rig import Answering, KnownDouble, is_up, peers_of, read
+from impl.cluster.tests.rig import KnownDouble, Responder, is_up, peers_of, read
 from impl.cluster.wire import FrameKind
 from impl.errors import AmberioError, PeerError
 from impl.protocol.messages import Reply
@@ -16,43 +16,43 @@ from impl.tests.waiting import run_in_idle_time, until
 
 
 @asynccontextmanager
-async def linked(requester: KnownDouble, answerer: KnownDouble) -> AsyncIterator[tuple[Peers, Answering]]:
+async def linked(requester: KnownDouble, responder_disk: KnownDouble) -> AsyncIterator[tuple[Peers, Responder]]:
     """n1 dials n2, and what each disk knows."""
-    answering = Answering()
-    answering.known = answerer
-    await answering.start()
-    peers = peers_of(answering.port, known=requester)
+    responder = Responder()
+    responder.known = responder_disk
+    await responder.start()
+    peers = peers_of(responder.port, known=requester)
     peers.open()
     try:
-        yield peers, answering
+        yield peers, responder
     finally:
         await peers.close()
-        await answering.stop()
+        await responder.stop()
 
 
-@pytest.mark.parametrize("slow", ["requester", "answerer"])
-def test_a_first_life_is_durable_at_both_ends_before_any_message(slow: str) -> None:
-    async def story() -> None:
-        requester, answerer = KnownDouble(), KnownDouble()
-        (requester if slow == "requester" else answerer).gate.clear()
-        async with linked(requester, answerer) as (peers, answering):
+@pytest.mark.parametrize("slow", ["requester", "responder_disk"])
+def test_a_first_disk_generation_is_durable_at_both_ends_before_any_message(slow: str) -> None:
+    async def scenario() -> None:
+        requester, responder_disk = KnownDouble(), KnownDouble()
+        (requester if slow == "requester" else responder_disk).gate.clear()
+        async with linked(requester, responder_disk) as (peers, responder):
             await asyncio.sleep(0.2)
-            assert not answering.dialled and not (slow == "requester" and is_up(peers))
+            assert not responder.dialled and not (slow == "requester" and is_up(peers))
             requester.gate.set()
-            answerer.gate.set()
-            await until(lambda: is_up(peers) and answering.dialled == ["n1", "n1"])
-            assert requester.disk_generations == {"n2": 1} and answerer.disk_generations == {"n1": 1}
+            responder_disk.gate.set()
+            await until(lambda: is_up(peers) and responder.dialled == ["n1", "n1"])
+            assert requester.disk_generations == {"n2": 1} and responder_disk.disk_generations == {"n1": 1}
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
 @pytest.mark.parametrize(
-    ("requester", "answerer"),
+    ("requester", "responder_disk"),
     [(KnownDouble(1), KnownDouble(1, n1=2)), (KnownDouble(1, n2=3), KnownDouble(2, n1=1))],
     ids=["who is dialled knows", "who dials knows"],
 )
 def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
-    requester: KnownDouble, answerer: KnownDouble, monkeypatch: pytest.MonkeyPatch
+    requester: KnownDouble, responder_disk: KnownDouble, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     logged: list[tuple[str, str, str]] = []
 
@@ -67,8 +67,8 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
 
     monkeypatch.setattr(endpoint, "log", Log())
 
-    async def story() -> None:
-        async with linked(requester, answerer) as (peers, _):
+    async def scenario() -> None:
+        async with linked(requester, responder_disk) as (peers, _):
             await until(lambda: len(logged) == 2)
             await asyncio.sleep(0.2)
             assert not is_up(peers)
@@ -77,43 +77,41 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
             logged
         )
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
-def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
-    async def story() -> None:
-        requester, answerer = KnownDouble(2, n2=1), KnownDouble(1, n1=1)
-        async with linked(requester, answerer) as (peers, answering):
+def test_a_later_disk_generation_may_link_but_is_only_learned_from_a_fence() -> None:
+    async def scenario() -> None:
+        requester, responder_disk = KnownDouble(2, n2=1), KnownDouble(1, n1=1)
+        async with linked(requester, responder_disk) as (peers, responder):
             await until(lambda: is_up(peers))
-            assert answerer.disk_generations == {"n1": 1}
+            assert responder_disk.disk_generations == {"n1": 1}
             introduced = []
 
             def on_fence_disk(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-                assert answerer.disk_generations == {"n1": 2} and answering.left == [("n1", 2)], (
+                assert responder_disk.disk_generations == {"n1": 2} and responder.left == [("n1", 2)], (
                     "durable, and left, by now"
                 )
                 introduced.append((node, cause, slots))
                 return "n2.1.9"
 
-            answering.handlers.on_fence_disk = on_fence_disk
+            responder.handlers.on_fence_disk = on_fence_disk
             assert await peers.fence_disk("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9"
-            answering.left.clear()
-            assert await peers.fence_disk("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", (
-                "to fence_disk again does no harm"
-            )
+            responder.left.clear()
+            assert await peers.fence_disk("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", "fencing again does no harm"
             assert introduced == [("n1", "n1.1048577.3", None)] * 2 and is_up(peers)
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
-def test_after_a_meet_messages_of_earlier_lives_are_dropped() -> None:
-    async def story() -> None:
-        answerer = KnownDouble(1)
-        async with linked(KnownDouble(1), answerer) as (earlier, answering):
+def test_after_a_fence_messages_of_earlier_disk_generations_are_dropped() -> None:
+    async def scenario() -> None:
+        responder_disk = KnownDouble(1)
+        async with linked(KnownDouble(1), responder_disk) as (earlier, responder):
             await until(lambda: is_up(earlier))
-            later = peers_of(answering.port, known=KnownDouble(2))
-            later._control["n2"]._name = "control of life 2"  # that a node dials anew closes nothing here
-            later._bulk["n2"]._name = "bulk of life 2"
+            later = peers_of(responder.port, known=KnownDouble(2))
+            later._control["n2"]._name = "control of disk generation 2"  # that a node dials anew closes nothing here
+            later._bulk["n2"]._name = "bulk of disk generation 2"
             later.open()
             await until(lambda: is_up(later))
             assert is_up(earlier)
@@ -124,11 +122,11 @@ def test_after_a_meet_messages_of_earlier_lives_are_dropped() -> None:
                 await earlier.fence_disk("n2", 1, "", None, 0.5)
             await later.close()
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
-def test_requests_to_an_earlier_life_fail_once_a_later_one_is_known() -> None:
-    async def story() -> None:
+def test_requests_to_an_earlier_disk_generation_fail_once_a_later_one_is_known() -> None:
+    async def scenario() -> None:
         async with linked(KnownDouble(1, n2=1), KnownDouble(1)) as (peers, _):
             await until(lambda: is_up(peers))
             responses: list[Reply | AmberioError] = []
@@ -136,28 +134,28 @@ def test_requests_to_an_earlier_life_fail_once_a_later_one_is_known() -> None:
             peers.leave_earlier("n2", 1)
             assert not responses and is_up(peers)
             peers.leave_earlier("n2", 2)
-            assert len(responses) == 1 and "it was in its life 1, and is in its life 2" in str(responses[0])
+            assert len(responses) == 1 and "it had disk generation 1, and now has 2" in str(responses[0])
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
-def test_an_uninitialised_node_may_ask_which_life_is_known_and_nothing_else() -> None:
-    async def story() -> None:
-        async with linked(KnownDouble(0), KnownDouble(1, n1=4)) as (peers, answering):
+def test_an_uninitialised_node_may_ask_which_disk_generation_is_known_and_nothing_else() -> None:
+    async def scenario() -> None:
+        async with linked(KnownDouble(0), KnownDouble(1, n1=4)) as (peers, responder):
             await until(lambda: is_up(peers))
             assert (await peers.ask_disk_generation("n2", 5.0)).disk_generation == 4
-            assert not answering.dialled, "it is not there yet"
+            assert not responder.dialled, "it is not there yet"
             with pytest.raises(PeerError):
                 await peers._control["n2"].converse(FrameKind.DIGESTS, b"", 5.0)
             with pytest.raises(PeerError):
                 await peers.fence_disk("n2", 5, "", None, 5.0)
-            assert answering.known.disk_generations == {"n1": 4}
+            assert responder.known.disk_generations == {"n1": 4}
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
 def test_an_uninitialised_node_admits_only_other_uninitialised_nodes() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with linked(KnownDouble(0), KnownDouble(0)) as (peers, _):
             await until(lambda: is_up(peers))
             assert (await peers.ask_disk_generation("n2", 5.0)).disk_generation == 0
@@ -165,4 +163,4 @@ def test_an_uninitialised_node_admits_only_other_uninitialised_nodes() -> None:
             await asyncio.sleep(0.2)
             assert not is_up(peers)
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())

@@ -26,23 +26,25 @@ def received(request: bytes) -> dict[bytes, bytes]:
     return {name.lower(): value for name, _, value in (line.partition(b": ") for line in lines)}
 
 
-def answer(request: bytes, name: str = "n2", secret: Secret = SECRET, nonce: str = NONCES[1]) -> Greeting:
+def respond(request: bytes, name: str = "n2", secret: Secret = SECRET, nonce: str = NONCES[1]) -> Greeting:
     members = [other for other in NAMES if other != name]
     return greet(secret, NodeIdentity(name, 9, "c0ffee"), 1, nonce, members, received(request))
 
 
 def test_both_ends_learn_who_the_other_is_and_share_keys_that_differ_by_direction() -> None:
     dialling = Dialling(SECRET, hello())
-    greeting = answer(dialling.request("host"))
-    reply, seals = dialling.answered(greeting.answer.removesuffix(b"\r\n\r\n"))
+    greeting = respond(dialling.request("host"))
+    reply, seals = dialling.check_response(greeting.response.removesuffix(b"\r\n\r\n"))
     assert (greeting.hello, reply) == (hello(), Hello("c0ffee", "n2", "n1", "control", 9, 1, NONCES[1]))
     there, back = seals.sending.tag(b"x"), seals.receiving.tag(b"x")
     assert greeting.seals.receiving.fits(there, b"x") and greeting.seals.sending.fits(back, b"x") and there != back
 
 
 def test_the_keys_of_two_sessions_differ_if_either_nonce_does() -> None:
-    def tag(dialler: str, answerer: str) -> bytes:
-        return answer(Dialling(SECRET, hello(nonce=dialler)).request("h"), nonce=answerer).seals.receiving.tag(b"")
+    def tag(dialler: str, responder_disk: str) -> bytes:
+        return respond(Dialling(SECRET, hello(nonce=dialler)).request("h"), nonce=responder_disk).seals.receiving.tag(
+            b""
+        )
 
     assert len({tag(first, second) for first in NONCES for second in NONCES}) == 4
 
@@ -65,10 +67,10 @@ def test_each_refusal_gives_both_operators_the_reason_and_the_remedy(
 ) -> None:
     dialling = Dialling(secret, request_of)
     with pytest.raises(LinkRefused) as refused:
-        answer(dialling.request("host"))
+        respond(dialling.request("host"))
     assert refused.value.reason == reason and text in str(refused.value)
     with pytest.raises(LinkRefused) as raised:
-        dialling.answered(handshake.refusal(refused.value).removesuffix(b"\r\n\r\n"))
+        dialling.check_response(handshake.refusal(refused.value).removesuffix(b"\r\n\r\n"))
     assert raised.value.reason == reason and text in str(raised.value)
 
 
@@ -77,7 +79,7 @@ def test_each_refusal_gives_both_operators_the_reason_and_the_remedy(
 )
 def test_whatever_else_answers_is_named_another_version_in_printable_text(head: bytes) -> None:
     with pytest.raises(LinkRefused) as refused:
-        Dialling(SECRET, hello()).answered(head)
+        Dialling(SECRET, hello()).check_response(head)
     assert refused.value.reason == "version" and str(refused.value).isprintable()
 
 
@@ -86,28 +88,28 @@ def test_any_byte_changed_in_either_greeting_ends_the_handshake(data: st.DataObj
     dialling = Dialling(SECRET, hello())
     request = dialling.request("host")
     is_response = data.draw(st.booleans())
-    head = answer(request).answer if is_response else request
+    head = respond(request).response if is_response else request
     sent, proof = head.index(HELLO) + len(HELLO) + 2, head.index(PROOF) + len(PROOF) + 2
     at = data.draw(st.sampled_from((*range(sent, head.index(b"\r\n", sent)), *range(proof, len(head) - 4))))
     changed = bytearray(head)
     changed[at] = data.draw(st.integers(33, 126).filter(lambda byte: byte != head[at]))
     with pytest.raises(LinkRefused):
         if is_response:
-            dialling.answered(bytes(changed).removesuffix(b"\r\n\r\n"))
+            dialling.check_response(bytes(changed).removesuffix(b"\r\n\r\n"))
         else:
-            answer(bytes(changed))
+            respond(bytes(changed))
 
 
 def test_an_answer_to_another_greeting_proves_nothing() -> None:
     """Neither one recorded earlier, nor one that a third node gave, nor one's own greeting sent back."""
     earlier = Dialling(SECRET, hello(nonce="3" * 32))
     to_third = Dialling(SECRET, hello(receiver="n3"))
-    recorded = answer(earlier.request("h")).answer
-    of_third = answer(to_third.request("h"), "n3").answer
+    recorded = respond(earlier.request("h")).response
+    of_third = respond(to_third.request("h"), "n3").response
     own = b"HTTP/1.1 101 Switching Protocols\r\n" + Dialling(SECRET, hello()).request("h").split(b"\r\n", 1)[1]
     for head in (recorded, of_third, own):
         with pytest.raises(LinkRefused, match="does not know the cluster's secret"):
-            Dialling(SECRET, hello()).answered(head.removesuffix(b"\r\n\r\n"))
+            Dialling(SECRET, hello()).check_response(head.removesuffix(b"\r\n\r\n"))
 
 
 def test_a_proof_from_a_handshake_proves_nothing_to_the_http_api() -> None:

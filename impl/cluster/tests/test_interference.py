@@ -13,7 +13,7 @@ from impl.cluster import channel as channel_module
 from impl.cluster import listener, wire
 from impl.cluster import peers as peers_module
 from impl.cluster.peers import Peers
-from impl.cluster.tests.rig import Answering, is_up, peers_of, read
+from impl.cluster.tests.rig import Responder, is_up, peers_of, read
 from impl.cluster.wire import FrameKind, Seal, frame, record
 from impl.errors import PeerError
 from impl.model import NO_BALLOT
@@ -25,10 +25,10 @@ Edit = Callable[[bytes], bytes]
 
 
 class Between:
-    """Forwards the bytes of two nodes, after the handshake through `to_answerer` and `to_dialler`; records them."""
+    """Forwards the bytes of two nodes, after the handshake through `to_responder` and `to_dialler`; records them."""
 
     def __init__(self, port: int) -> None:
-        self.to_answerer: Edit = bytes
+        self.to_responder: Edit = bytes
         self.to_dialler: Edit = bytes
         self.sent: list[list[bytes]] = []
         self.port = 0
@@ -55,7 +55,7 @@ class Between:
         sent: list[bytes] = []
         self.sent.append(sent)
         ways = (
-            self._one_way(reader, far_writer, lambda data: self.to_answerer(data), sent),
+            self._one_way(reader, far_writer, lambda data: self.to_responder(data), sent),
             self._one_way(far_reader, writer, lambda data: self.to_dialler(data), []),
         )
         self._tasks += [asyncio.ensure_future(way) for way in ways]
@@ -76,27 +76,27 @@ class Between:
 
 
 @asynccontextmanager
-async def overheard() -> AsyncIterator[tuple[Peers, Answering, Between]]:
+async def overheard() -> AsyncIterator[tuple[Peers, Responder, Between]]:
     """n1 linked to n2 through the attacker."""
-    answering = Answering()
-    await answering.start()
-    between = Between(answering.port)
+    responder = Responder()
+    await responder.start()
+    between = Between(responder.port)
     await between.open()
     peers = peers_of(between.port)
     peers.open()
     try:
-        await until(lambda: is_up(peers) and len(answering.server._listener._links) == 2)
-        yield peers, answering, between
+        await until(lambda: is_up(peers) and len(responder.server._listener._links) == 2)
+        yield peers, responder, between
     finally:
         await peers.close()
         await between.close()
-        await answering.stop()
+        await responder.stop()
 
 
-def play(story: Callable[[Peers, Answering, Between], Coroutine[Any, Any, None]]) -> None:
+def play(scenario: Callable[[Peers, Responder, Between], Coroutine[Any, Any, None]]) -> None:
     async def run() -> None:
         async with overheard() as three:
-            await story(*three)
+            await scenario(*three)
 
     run_in_idle_time(run())
 
@@ -122,64 +122,64 @@ edits = st.one_of(
 @given(edits, st.booleans())
 @example(flip(0, 0), False)  # a record that claims to be longer by 16 MiB
 def test_any_interference_in_either_direction_ends_the_link_without_effect(edit: Edit, is_question: bool) -> None:
-    async def story(peers: Peers, answering: Answering, between: Between) -> None:
-        dialled = len(answering.dialled)
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
+        dialled = len(responder.dialled)
         if is_question:
-            between.to_answerer = edit
+            between.to_responder = edit
         else:
             between.to_dialler = edit
         asked = [asyncio.ensure_future(peers.ask("n2", read("now", name), 5.0)) for name in ("q1", "q2")]
         await until(lambda: len(between.sent) > 2)  # it is dialled again
-        between.to_answerer = between.to_dialler = bytes
+        between.to_responder = between.to_dialler = bytes
         responses = await asyncio.gather(*asked)
         # what came whole before the interference counts, and nothing else does
         assert all(
             isinstance(response, PeerError) or response == State(NO_BALLOT, NO_BALLOT, None, name)
             for response, name in zip(responses, ("q1", "q2"), strict=True)
         ), responses
-        assert len(answering.registers.asked) <= 2
+        assert len(responder.registers.asked) <= 2
         while not isinstance(await peers.ask("n2", read("now", "q3"), 5.0), State):
             await until(lambda: is_up(peers))  # a link that was opened meanwhile was interfered with, too
-        assert len(answering.dialled) > dialled
+        assert len(responder.dialled) > dialled
 
     with pytest.MonkeyPatch.context() as patched:
         patched.setitem(channel_module.SILENCE_S, "control", 0.3)
         for module in (peers_module, channel_module):
             patched.setattr(module, "PING_S", 0.05)
-        play(story)
+        play(scenario)
 
 
 def test_a_recorded_conversation_opens_no_link_and_cuts_none() -> None:
     """One sniffed packet once let an attacker in, under the name of a node."""
 
-    async def story(peers: Peers, answering: Answering, between: Between) -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         await peers.ask("n2", read("now", "q1"), 5.0)
-        asked, dialled = list(answering.registers.asked), list(answering.dialled)
+        asked, dialled = list(responder.registers.asked), list(responder.dialled)
         for sent in list(between.sent):
-            reader, writer = await asyncio.open_connection("127.0.0.1", answering.port)
+            reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
             writer.write(sent[0])
             await reader.readuntil(b"\r\n\r\n")
             writer.write(b"".join(sent[1:]))
             assert await reader.read() == b""
             writer.close()
-        assert (answering.registers.asked, answering.dialled) == (asked, dialled)
-        assert answering.counters.refused["forged"] == 2 and is_up(peers)
+        assert (responder.registers.asked, responder.dialled) == (asked, dialled)
+        assert responder.counters.refused["forged"] == 2 and is_up(peers)
         assert isinstance(await peers.ask("n2", read("now", "q2"), 5.0), State)
 
-    play(story)
+    play(scenario)
 
 
 def test_greetings_that_are_sent_again_and_again_keep_no_node_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "OPENING_MAX", 3)
 
-    async def story(peers: Peers, answering: Answering, between: Between) -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         recorded, held = between.sent[0][0], []
         for _ in range(10):
-            reader, writer = await asyncio.open_connection("127.0.0.1", answering.port)
+            reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
             writer.write(recorded)
             await reader.readuntil(b"\r\n\r\n")
             held.append((reader, writer))
-        assert len(answering.server._listener._opening) <= 4
+        assert len(responder.server._listener._opening) <= 4
         await asyncio.gather(*(reader.read() for reader, _ in held[:6]))  # the oldest were hung up on
         peers._control["n2"].hang_up("to dial again")
         while not isinstance(await peers.ask("n2", read("now", "q"), 5.0), State):
@@ -187,28 +187,28 @@ def test_greetings_that_are_sent_again_and_again_keep_no_node_out(monkeypatch: p
         for _, writer in held:
             writer.close()
 
-    play(story)
+    play(scenario)
 
 
 def test_a_part_that_was_altered_on_its_way_is_not_kept_and_ends_the_link() -> None:
-    async def story(peers: Peers, answering: Answering, between: Between) -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         part = bytes(200_000)
-        between.to_answerer = lambda data: data.replace(part[:1000], b"x" * 1000)
+        between.to_responder = lambda data: data.replace(part[:1000], b"x" * 1000)
         with pytest.raises(PeerError, match="connection to n2 is gone"):
             await peers.put_part("n2", 1, sha256((part,)), [part], 5.0)
-        assert not answering.parts.parts and answering.counters.refused["forged"] == 1
+        assert not responder.parts.parts and responder.counters.refused["forged"] == 1
 
-    play(story)
+    play(scenario)
 
 
-def test_only_a_node_itself_may_announce_its_new_life() -> None:
+def test_only_a_node_itself_may_announce_its_new_disk_generation() -> None:
     """A forged FenceDisk would exclude a healthy node for good; so would one of a node that is not well."""
 
-    async def story(peers: Peers, answering: Answering, between: Between) -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         for fence_disk in (wire.FenceDisk("n3", 2, "", None), wire.FenceDisk("n1", 2, "", None)):
             with pytest.raises(PeerError, match="is gone"):
                 await peers._control["n2"].converse(FrameKind.FENCE_DISK, wire.encode(fence_disk), 5.0)
             await until(lambda: is_up(peers))
-        assert answering.known.disk_generations == {"n1": 1}
+        assert responder.known.disk_generations == {"n1": 1}
 
-    play(story)
+    play(scenario)

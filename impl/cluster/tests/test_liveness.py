@@ -79,7 +79,7 @@ def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
     assert other.is_alive("n1")
 
 
-def test_strangers_are_not_taken_in() -> None:
+def test_outsiders_are_not_taken_in() -> None:
     own = of("n1", ByHand())
     own.receive(encode(Pulse(Sender("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)])))
     assert not own.is_alive("n9") and own.status("n9").incarnation is None and b"n9" not in own.pulse()

@@ -19,7 +19,7 @@ from impl.cluster.secret import Secret
 from impl.cluster.tests.rig import (
     CLUSTER,
     SECRET,
-    Answering,
+    Responder,
     Upgrade,
     connected,
     is_up,
@@ -37,15 +37,15 @@ TIMEOUT_S = 0.15
 PART = bytes(range(256)) * 4096
 
 
-def play(story: Callable[[Peers, Answering], Coroutine[Any, Any, None]]) -> None:
+def play(scenario: Callable[[Peers, Responder], Coroutine[Any, Any, None]]) -> None:
     async def run() -> None:
-        async with connected() as (peers, answering):
-            await story(peers, answering)
+        async with connected() as (peers, responder):
+            await scenario(peers, responder)
 
     run_in_idle_time(run())
 
 
-class Answers:
+class Responses:
     """What came back: every answer of every question."""
 
     def __init__(self) -> None:
@@ -69,8 +69,8 @@ actions = st.sampled_from(
 @settings(max_examples=15, deadline=None)
 @given(st.lists(actions, min_size=3, max_size=20))
 def test_every_question_is_answered_exactly_once_whatever_the_connection_does(program: list[str]) -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         for action in program:
             if action in ("now", "hold", "never"):
                 responses.ask(peers, action)
@@ -78,30 +78,30 @@ def test_every_question_is_answered_exactly_once_whatever_the_connection_does(pr
                 for path in ("now", "hold", "never") * 5:
                     responses.ask(peers, path)
             elif action == "release":
-                answering.registers.release()
+                responder.registers.release()
             elif action == "server hangs up":
-                answering.server.close()
+                responder.server.close()
             elif action == "server restarts":
-                await answering.stop()
-                await answering.start()
+                await responder.stop()
+                await responder.start()
             else:
                 await asyncio.sleep(0.03)
         await responses.all_in()
-        answering.registers.release()  # too late for most of them
+        responder.registers.release()  # too late for most of them
         await asyncio.sleep(0.05)
         assert {len(got) for got in responses.by_question.values()} <= {1}
         for name, (response,) in responses.by_question.items():
             assert isinstance(response, PeerError) or (isinstance(response, State) and response.event == name)
 
-    play(story)
+    play(scenario)
 
 
 def test_a_caller_that_fails_on_its_answer_keeps_nobody_else_from_theirs() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
+    async def scenario(peers: Peers, responder: Responder) -> None:
         def fail(node: str, reply: Reply | AmberioError) -> None:
             raise RuntimeError("a bug")
 
-        responses = Answers()
+        responses = Responses()
         for path in ("now", "never"):  # one is answered, and one times out
             peers.start(["n2"], read(path, "of a bug"), 0.1, fail)
             responses.ask(peers, path, 0.1)
@@ -111,87 +111,87 @@ def test_a_caller_that_fails_on_its_answer_keeps_nobody_else_from_theirs() -> No
         await responses.all_in()
         assert isinstance(responses.by_question[late][0], PeerError), "time is still kept"
 
-    play(story)
+    play(scenario)
 
 
 def test_an_answer_goes_to_its_own_question_however_late_the_others_are() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         names = [responses.ask(peers, path, 5.0) for path in ("hold", "now", "hold", "now")]
-        await until(lambda: len(answering.registers.asked) == 4)
-        answering.registers.held.reverse()
-        answering.registers.release()
+        await until(lambda: len(responder.registers.asked) == 4)
+        responder.registers.held.reverse()
+        responder.registers.release()
         await responses.all_in()
         events = [
             response.event for name in names for response in responses.by_question[name] if isinstance(response, State)
         ]
         assert events == names
 
-    play(story)
+    play(scenario)
 
 
 def test_a_request_times_out_and_its_late_answer_is_dropped() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         began_s = asyncio.get_running_loop().time()
         late = responses.ask(peers, "hold", 0.1)
         await responses.all_in()
         assert 0.1 <= asyncio.get_running_loop().time() - began_s < 1.0
         assert isinstance(responses.by_question[late][0], PeerError)
-        answering.registers.release()
+        responder.registers.release()
         fresh = responses.ask(peers, "now")
         await responses.all_in()
         assert isinstance(responses.by_question[fresh][0], State) and len(responses.by_question[late]) == 1
         assert is_up(peers), "a late answer is no reason to give the connection up"
 
-    play(story)
+    play(scenario)
 
 
 def test_without_a_connection_the_answer_is_an_error_at_once() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        await answering.stop()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        await responder.stop()
         await until(lambda: not is_up(peers))
-        responses = Answers()
+        responses = Responses()
         name = responses.ask(peers, "now", 60.0)
         (response,) = responses.by_question[name]
-        assert isinstance(response, PeerError) and f"127.0.0.1:{answering.port}" in str(response)
+        assert isinstance(response, PeerError) and f"127.0.0.1:{responder.port}" in str(response)
         assert peers.statuses()["n2"].status == "suspect"
-        await answering.start()
+        await responder.start()
 
-    play(story)
+    play(scenario)
 
 
 def test_peers_come_back_by_themselves_after_the_other_node_restarted() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
+    async def scenario(peers: Peers, responder: Responder) -> None:
         await until(lambda: peers.statuses()["n2"].incarnation == 1)
-        await answering.stop()
+        await responder.stop()
         await asyncio.sleep(0.1)
-        await answering.start()
+        await responder.start()
         await until(lambda: is_up(peers) and peers.statuses()["n2"].incarnation == 2)
         assert peers.statuses()["n2"].status == "healthy"
-        responses = Answers()
+        responses = Responses()
         responses.ask(peers, "now")
         await responses.all_in()
         assert isinstance(responses.by_question["q0"][0], State)
 
-    play(story)
+    play(scenario)
 
 
 @pytest.mark.parametrize(
     ("secret", "cluster"), [("0123456789abcdeX", "c0ffee"), ("0123456789abcdef", "decaf0")], ids=["secret", "cluster"]
 )
 def test_a_node_with_another_secret_or_of_another_cluster_is_refused(secret: str, cluster: str) -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        stranger = peers_of(answering.port, Secret(secret), cluster)
-        stranger.open()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        outsider = peers_of(responder.port, Secret(secret), cluster)
+        outsider.open()
         await asyncio.sleep(0.2)
-        assert not is_up(stranger) and stranger.statuses()["n2"].status == "down"
-        responses = Answers()
-        responses.ask(stranger, "now")
-        assert isinstance(responses.by_question["q0"][0], PeerError) and not answering.registers.asked
-        await stranger.close()
+        assert not is_up(outsider) and outsider.statuses()["n2"].status == "down"
+        responses = Responses()
+        responses.ask(outsider, "now")
+        assert isinstance(responses.by_question["q0"][0], PeerError) and not responder.registers.asked
+        await outsider.close()
 
-    play(story)
+    play(scenario)
 
 
 @pytest.mark.parametrize("off_ms", [-86_400_000, 86_400_000])
@@ -200,14 +200,14 @@ def test_a_node_whose_clock_is_off_by_a_day_is_linked_nevertheless(off_ms: int) 
         def now_ms(self) -> int:
             return super().now_ms() + off_ms
 
-    async def story(_: Peers, answering: Answering) -> None:
-        peers = peers_of(answering.port, clock=Wrong())
+    async def scenario(_: Peers, responder: Responder) -> None:
+        peers = peers_of(responder.port, clock=Wrong())
         peers.open()
         await until(lambda: is_up(peers))
         assert isinstance(await peers.ask("n2", read("now", "q"), 5.0), State)
         await peers.close()
 
-    play(story)
+    play(scenario)
 
 
 def test_a_server_that_does_not_know_the_secret_is_not_trusted() -> None:
@@ -228,10 +228,10 @@ def test_a_server_that_does_not_know_the_secret_is_not_trusted() -> None:
 
 
 def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         monkeypatch.setattr(
-            answering.server,
+            responder.server,
             "_respond",
             lambda link, number, reply: link.send(FrameKind.RESPONSE, number, b"\x93\x01\x02\x03"),
         )
@@ -239,21 +239,21 @@ def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: 
         await responses.all_in()
         assert "cannot be read" in str(responses.by_question["q0"][0])
 
-    play(story)
+    play(scenario)
 
 
 def test_a_flood_of_questions_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(channel_module, "PENDING_MAX", 10)
 
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         for _ in range(12):
             responses.ask(peers, "never")
         refused = [name for name, got in responses.by_question.items() if got and isinstance(got[0], Overloaded)]
         assert refused == ["q10", "q11"]
         await responses.all_in()
 
-    play(story)
+    play(scenario)
 
 
 def test_a_silent_connection_is_given_up_and_dialled_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -261,128 +261,128 @@ def test_a_silent_connection_is_given_up_and_dialled_again(monkeypatch: pytest.M
     for module in (peers_module, channel_module):
         monkeypatch.setattr(module, "PING_S", 0.05)
 
-    async def story(peers: Peers, answering: Answering) -> None:
-        dialled = len(answering.dialled)
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        dialled = len(responder.dialled)
         await asyncio.sleep(0.5)
-        assert len(answering.dialled) == dialled, "a connection on which pongs come is not silent"
-        responses = Answers()
-        for link in tuple(answering.server._listener._links):
+        assert len(responder.dialled) == dialled, "a connection on which pongs come is not silent"
+        responses = Responses()
+        for link in tuple(responder.server._listener._links):
             link.pause_receiving(True)
         responses.ask(peers, "now", 30.0)
         await responses.all_in()
         assert "silent" in str(responses.by_question["q0"][0])
-        await until(lambda: is_up(peers) and len(answering.dialled) > dialled)
+        await until(lambda: is_up(peers) and len(responder.dialled) > dialled)
 
-    play(story)
+    play(scenario)
 
 
-async def greet(answering: Answering, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes, Seals]:
+async def greet(responder: Responder, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes, Seals]:
     """Dial as n3 and be greeted, but confirm nothing; also what was sent, and the seals."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", answering.port)
+    reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
     dialling = Dialling(SECRET, Hello(CLUSTER, "n3", "n2", channel, 1, 1, RealRandom().token()))
     greeting = dialling.request("127.0.0.1")
     writer.write(greeting)
     head = await reader.readuntil(b"\r\n\r\n")
-    return reader, writer, greeting, dialling.answered(head.removesuffix(b"\r\n\r\n"))[1]
+    return reader, writer, greeting, dialling.check_response(head.removesuffix(b"\r\n\r\n"))[1]
 
 
-async def linked(answering: Answering, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def linked(responder: Responder, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Dial as n3, to the end of the handshake."""
-    reader, writer, _, seals = await greet(answering, channel)
+    reader, writer, _, seals = await greet(responder, channel)
     writer.write(record(seals.sending, b""))
     return reader, writer
 
 
 def test_a_node_that_dials_anew_leaves_no_half_open_connection_behind() -> None:
-    async def story() -> None:
-        answering = Answering()
-        await answering.start()
-        first, first_writer = await linked(answering, "control")
-        other, other_writer = await linked(answering, "bulk")
-        await until(lambda: len(answering.server._listener._links) == 2)
-        again, again_writer = await linked(answering, "control")
+    async def scenario() -> None:
+        responder = Responder()
+        await responder.start()
+        first, first_writer = await linked(responder, "control")
+        other, other_writer = await linked(responder, "bulk")
+        await until(lambda: len(responder.server._listener._links) == 2)
+        again, again_writer = await linked(responder, "control")
         assert await asyncio.wait_for(first.read(), WAIT_S) == b"", "the one that was left is hung up on"
-        assert len(answering.server._listener._links) == 2
+        assert len(responder.server._listener._links) == 2
         assert not other.at_eof() and not again.at_eof()
         for writer in (first_writer, other_writer, again_writer):
             writer.close()
-        await answering.stop()
+        await responder.stop()
 
-    run_in_idle_time(story())
+    run_in_idle_time(scenario())
 
 
 def test_parts_come_and_go_whole() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
+    async def scenario(peers: Peers, responder: Responder) -> None:
         await asyncio.gather(*(peers.put_part("n2", 1, f"d{n}", [PART[:n], PART], 10.0) for n in range(20)))
-        assert answering.parts.parts == {f"d{n}": PART[:n] + PART for n in range(20)}
+        assert responder.parts.parts == {f"d{n}": PART[:n] + PART for n in range(20)}
         got = await asyncio.gather(*(peers.get_part("n2", 1, f"d{n}", 10.0) for n in range(20)))
         digests = [hashlib.sha256(b"".join(chunks)).digest() for chunks in got]
         assert digests == [hashlib.sha256(PART[:n] + PART).digest() for n in range(20)]
         with pytest.raises(NeverWritten, match="n2: no part nope"):
             await peers.get_part("n2", 1, "nope", 10.0)
 
-    play(story)
+    play(scenario)
 
 
 def test_questions_are_answered_while_parts_wait_for_the_other_nodes_disk() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        answering.parts.gate.clear()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responder.parts.gate.clear()
         puts = [asyncio.ensure_future(peers.put_part("n2", 1, f"d{n}", [PART] * 8, 20.0)) for n in range(10)]
-        await until(lambda: answering.parts.waiting == 4)
+        await until(lambda: responder.parts.waiting == 4)
         await asyncio.sleep(0.05)
-        assert answering.parts.waiting == 4, "so many parts wait for the disk, and the others in the sender"
-        responses = Answers()
+        assert responder.parts.waiting == 4, "so many parts wait for the disk, and the others in the sender"
+        responses = Responses()
         for _ in range(100):
             responses.ask(peers, "now", 1.0)
         await responses.all_in()
         assert all(isinstance(got[0], State) for got in responses.by_question.values())
         assert not any(put.done() for put in puts)
-        answering.parts.gate.set()
+        responder.parts.gate.set()
         await asyncio.gather(*puts)
-        assert set(answering.parts.parts) == {f"d{n}" for n in range(10)}
+        assert set(responder.parts.parts) == {f"d{n}" for n in range(10)}
 
-    play(story)
+    play(scenario)
 
 
 def test_a_part_for_a_node_that_does_not_read_is_given_up_in_time_and_the_next_one_goes_through() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        answering.parts.gate.clear()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responder.parts.gate.clear()
         puts = [peers.put_part("n2", 1, f"d{n}", [PART] * 8, 0.3) for n in range(10)]
         failures = await asyncio.gather(*puts, return_exceptions=True)
         assert all(isinstance(failure, PeerError) for failure in failures)
         await asyncio.sleep(0)
         assert not [task for task in asyncio.all_tasks() if "send_part" in repr(task)], "none holds its part any more"
-        answering.parts.gate.set()
+        responder.parts.gate.set()
         await until(lambda: is_up(peers))
         await peers.put_part("n2", 1, "next", [PART], 5.0)
-        assert answering.parts.parts["next"] == PART
+        assert responder.parts.parts["next"] == PART
 
-    play(story)
+    play(scenario)
 
 
 def test_a_page_of_many_registers_comes_whole() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        answering.registers.rows = Rows([(f"{number:05}" + "x" * 900, Register()) for number in range(1000)], True)
-        assert await peers.scan("n2", Scan("", None, 1000, False, True), 5.0) == answering.registers.rows
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responder.registers.rows = Rows([(f"{number:05}" + "x" * 900, Register()) for number in range(1000)], True)
+        assert await peers.scan("n2", Scan("", None, 1000, False, True), 5.0) == responder.registers.rows
 
-    play(story)
+    play(scenario)
 
 
 def test_events_are_out_before_any_byte_that_they_enable() -> None:
     async def run() -> None:
-        answering = Answering()
-        await answering.start()
+        responder = Responder()
+        await responder.start()
         flushed_for: list[int] = []
-        peers = peers_of(answering.port, before_bytes=lambda: flushed_for.append(len(answering.registers.asked)))
+        peers = peers_of(responder.port, before_bytes=lambda: flushed_for.append(len(responder.registers.asked)))
         peers.open()
         await until(lambda: is_up(peers))
         flushed_for.clear()
-        responses = Answers()
+        responses = Responses()
         responses.ask(peers, "now")
         await responses.all_in()
         assert flushed_for and flushed_for[0] == 0
         await peers.close()
-        await answering.stop()
+        await responder.stop()
 
     run_in_idle_time(run())
 
@@ -399,7 +399,7 @@ class Scripted:
         protocol.connection_made(transport)
         request = Upgrade(transport.written.removesuffix(b"\r\n\r\n"))
         protocol.data_received(
-            greeted(SECRET, NodeIdentity("n2", 1, CLUSTER), 1, "0" * 32, ("n1",), request.headers).answer
+            greeted(SECRET, NodeIdentity("n2", 1, CLUSTER), 1, "0" * 32, ("n1",), request.headers).response
         )
         transport.closing = True
         protocol.connection_lost(None)
@@ -436,8 +436,8 @@ def test_a_connection_that_ends_with_its_handshake_is_not_taken_for_one() -> Non
 
 
 def test_a_node_counts_as_silent_from_its_first_unanswered_request_until_it_sends_something() -> None:
-    async def story(peers: Peers, answering: Answering) -> None:
-        responses = Answers()
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        responses = Responses()
         responses.ask(peers, "now")
         await responses.all_in()
         assert peers.silent_s("n2") == 0
@@ -448,7 +448,7 @@ def test_a_node_counts_as_silent_from_its_first_unanswered_request_until_it_send
         responses.ask(peers, "now", WAIT_S)
         await until(lambda: peers.silent_s("n2") == 0)
 
-    play(story)
+    play(scenario)
 
 
 def test_a_link_is_closed_when_the_other_node_takes_no_more_bytes() -> None:

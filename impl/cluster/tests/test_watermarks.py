@@ -38,7 +38,7 @@ def watermarks_of(node: str, others: tuple[str, ...], kept: Kept | None = None) 
     return Watermarks(node, others, kept or Kept(), lambda nodes: True, lambda disks: None)
 
 
-def test_marks_spread_from_one_node_through_another_to_a_third() -> None:
+def test_watermarks_spread_from_one_node_through_another_to_a_third() -> None:
     first, second = watermarks_of("n1", ("n2", "n3")), watermarks_of("n2", ("n1", "n3"))
     second.merge("n1", first.all())
     assert watermarks_of("n3", ("n1", "n2")).of("n1") == {}
@@ -48,7 +48,7 @@ def test_marks_spread_from_one_node_through_another_to_a_third() -> None:
 
 
 @given(st.lists(st.integers(0, 9), max_size=5))
-def test_the_known_mark_of_a_disk_never_falls_and_is_persisted(marks_seen: list[int]) -> None:
+def test_the_known_watermark_of_a_disk_never_falls_and_is_persisted(marks_seen: list[int]) -> None:
     kept = Kept(n2_1=4)
     watermarks = watermarks_of("n1", ("n2",), kept)
     for watermark in marks_seen:
@@ -57,12 +57,12 @@ def test_the_known_mark_of_a_disk_never_falls_and_is_persisted(marks_seen: list[
     assert kept.known == {"n2/1": max(4, *marks_seen)} if marks_seen else {"n2/1": 4}
 
 
-def test_a_disk_is_an_old_copy_exactly_if_another_node_has_seen_a_higher_mark() -> None:
+def test_a_disk_was_rolled_back_exactly_if_another_node_has_seen_a_higher_watermark() -> None:
     assert rolled_back_disks("n1", Kept(), {"n1/1": 5, "n1/2": 8, "n2/1": 99}) == {2}
     assert rolled_back_disks("n1", Kept(), {"n11/1": 9}) == frozenset()
 
 
-def test_no_mark_rises_before_enough_other_nodes_could_have_reported_an_old_copy() -> None:
+def test_no_watermark_rises_before_enough_other_nodes_could_have_reported_a_rolled_back_disk() -> None:
     group = ReplicaSet(("n1", "n2", "n3"), 2)
     found: list[object] = []
     watermarks = Watermarks("n1", ("n2", "n3"), Kept(), lambda nodes: may_count([group], "n1", nodes), found.append)
@@ -74,7 +74,7 @@ def test_no_mark_rises_before_enough_other_nodes_could_have_reported_an_old_copy
     assert (len(found), pacer.is_due(1), watermarks.is_confirmed) == (1, True, True)
 
 
-def test_a_mark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
+def test_a_watermark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
     clock, reported = Clock(), []
     watermarks = watermarks_of("n1", ("n2",))
     pacer = WatermarkPacer(watermarks, clock, lambda: reported.append(watermarks.all()))

@@ -60,8 +60,8 @@ class ColdTier:
                 self._trace.emit("Manifest", **traced(manifest))
                 self._trace.emit("Advance", version=manifest.version)
 
-    async def consult(self, purged: int, at: int, look: Callable[[Sequence[SortedRun]], Awaitable[T]]) -> T:
-        """Apply `look` to the runs that have the entries up to `purged`, for a read at `at`.
+    async def consult(self, purged: int, at: int, query: Callable[[Sequence[SortedRun]], Awaitable[T]]) -> T:
+        """Apply `query` to the runs that have the entries up to `purged`, for a read at `at`.
 
         It is repeated if a compaction replaces them meanwhile. Raises HistoryExpired, LogGap.
         """
@@ -74,7 +74,7 @@ class ColdTier:
             if at < manifest.floor:
                 raise HistoryExpired(f"the history before {manifest.floor} has expired, so {at} cannot be read")
             try:
-                return await look([run for run in manifest.runs if run.first <= min(purged, at)])
+                return await query([run for run in manifest.runs if run.first <= min(purged, at)])
             except NotInArchive as error:
                 if (await self.refresh())[0].runs == manifest.runs:
                     raise ArchiveCorrupted(f"the manifest names a run that is missing: {error}") from None

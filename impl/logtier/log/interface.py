@@ -2,7 +2,7 @@
 
 Entries have consecutive sequence numbers, are durable before they are acknowledged or fetched, and never change. The
 log does not understand them, but it does detect conflicts, as the sequencer of Corfu does: so each entry is a fact, and
-whoever applies it has nothing to decide.
+a node that applies it has nothing to decide.
 """
 
 from collections.abc import Sequence

@@ -21,7 +21,7 @@ from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWaterma
 FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 CONNECTIONS_MAX: Final = 1024
 GREETINGS_MAX: Final = 256
-"""Of connections that have proved nothing yet. The oldest makes room, so that idle strangers keep no node out."""
+"""Of connections that have proved nothing yet. The oldest makes way, so that idle clients keep no node out."""
 GREETING_S: Final = 5.0
 _NONCE_BYTES: Final = 32
 _LENGTH: Final = struct.Struct("<I")
@@ -78,11 +78,11 @@ class LogServer:
         try:
             while not reader.at_eof():
                 name, arguments = msgspec.msgpack.decode(await _read(reader), type=tuple[str, msgspec.Raw])
-                await _write(writer, await self._answer(name, arguments))
+                await _write(writer, await self._respond(name, arguments))
         finally:
             self._connections -= 1
 
-    async def _answer(self, name: str, arguments: msgspec.Raw) -> tuple[str, object]:
+    async def _respond(self, name: str, arguments: msgspec.Raw) -> tuple[str, object]:
         if name not in _ARGUMENTS:
             return "failed", f"this server has no call {name!r}; upgrade it"
         try:
@@ -131,7 +131,7 @@ class RemoteLog:
         while self._idle:
             self._idle.pop()[1].close()
 
-    async def _call(self, answer: type[T], name: str, *arguments: object, more_s: float = 0.0) -> T:
+    async def _call(self, response_type: type[T], name: str, *arguments: object, more_s: float = 0.0) -> T:
         reader, writer = await self._connection()
         with contextlib.ExitStack() as on_failure:
             on_failure.callback(writer.close)
@@ -145,7 +145,7 @@ class RemoteLog:
         self._idle.append((reader, writer))
         if outcome != "done":
             raise (LogUnavailable if outcome == "failed" else OutcomeUnknown)(msgspec.msgpack.decode(result, type=str))
-        return msgspec.msgpack.decode(result, type=answer)
+        return msgspec.msgpack.decode(result, type=response_type)
 
     async def _connection(self) -> Streams:
         while self._idle:
@@ -168,7 +168,8 @@ class RemoteLog:
 async def _greet(streams: Streams, secret: str, *, is_server: bool) -> None:
     """Raises PermissionError unless the other side has the secret.
 
-    The client proves it first. A stranger gets zeros, as it could test guesses of the secret against a real proof.
+    The client proves it first. An unauthenticated client gets zeros, as it could test guesses of the secret against a
+    real proof.
     """
     (reader, writer), ours = streams, secrets.token_bytes(_NONCE_BYTES)
 

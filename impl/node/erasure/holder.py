@@ -94,13 +94,13 @@ class Holder:
         try:
             file = await self._files.get(slot, name)
         except (ChecksumMismatch, InternalError) as error:
-            self.has_rotted(slot, name)
+            self.is_corrupt(slot, name)
             raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
         self._unreadable.discard((slot, name))
         self._totals.shards["read"] += 1
         return file
 
-    def has_rotted(self, slot: int, name: str) -> None:
+    def is_corrupt(self, slot: int, name: str) -> None:
         """Have a shard rebuilt that does not match its digest, or is on a sector that cannot be read.
 
         The latter stays until it is replaced, as the fault may pass; it is only not reported as being here.

@@ -55,7 +55,7 @@ class ShardScrubber(Scrubber):
         self._totals = totals
 
     async def _mend_part(self, slot: int, digest: str) -> None:
-        self._holder.has_rotted(slot, digest)
+        self._holder.is_corrupt(slot, digest)
 
     async def _pay(self, size_bytes: int) -> None:
         self._totals.shards["scrubbed"] += 1

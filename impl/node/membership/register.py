@@ -4,7 +4,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.cluster import endpoint
+from impl.cluster import wire
 from impl.cluster.endpoint import Epochs
 from impl.errors import NotReady
 from impl.model import SYSTEM_START
@@ -28,17 +28,17 @@ class MembershipRegister:
         """The latest membership."""
         head = await self._node.head(PATH)
         if head is not None and head.body is not None:
-            self._epochs.enter(endpoint.decode(head.body))
+            self._epochs.enter(wire.decode_membership(head.body))
         return self._epochs.current
 
     async def advance(self, changed: Membership) -> bool:
         """Make the next epoch from a changed copy of a membership; False if another change of it came first."""
         head = await self._node.head(PATH)
-        if changed.epoch != (endpoint.decode(head.body).epoch if head and head.body else 0):
+        if changed.epoch != (wire.decode_membership(head.body).epoch if head and head.body else 0):
             return False
         following = replace(changed, epoch=changed.epoch + 1)
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
-        body = endpoint.encode(following)
+        body = wire.encode(following)
         written = await self._node.put(PATH, body, condition=unchanged, write_id=None, content_type="")
         if written.outcome == "refused":
             return False
@@ -67,7 +67,7 @@ class Unfinished:
         heads = [states[PATH].head for states in responses.values() if PATH in states]
         if self._epochs.current is not now or len(heads) < source.overlapping(source.write_quorum):
             raise NotReady(f"{', '.join(source.nodes)} must say whether the move has finished; start what is down")
-        if any(may_follow_its_end(now, endpoint.decode(head.body)) for head in heads if head and head.body):
+        if any(may_follow_its_end(now, wire.decode_membership(head.body)) for head in heads if head and head.body):
             raise NotReady(
                 "the move may have finished before this node lost its data, and then it had the only copy of later "
                 "writes; restore the whole cluster from a backup (docs/operate/backup.md)"

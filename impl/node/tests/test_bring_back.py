@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.archive.tests.rig import Chance, Clock
+from impl.archive.tests.rig import Clock, FixedRandom
 from impl.errors import Overloaded
 from impl.model import NO_BALLOT, Head, PartRef, ReplicaSet, Stored
 from impl.node.coordinator.coordinator import Chosen
@@ -109,7 +109,7 @@ def node(register: Register, bodies: Bodies, lags: bool = False) -> Node:
     of_writes: list[Any] = [register, register, None, bodies, None]
     tiering = cast(Any, Tiering(register, lags))
     return Node(
-        context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=Chance()), Requests(*of_writes), tiering
+        context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=FixedRandom()), Requests(*of_writes), tiering
     )
 
 

@@ -11,6 +11,6 @@ from impl.node.tests.rig import context_of
 def test_an_unreadable_shard_is_missing_for_every_pass_of_repair_and_there_for_the_collector() -> None:
     files = Mock(names=AsyncMock(return_value=[(0, "bad"), (0, "good")]))
     holder = Holder(context_of(topology=Mock(), shards=files, disks=Mock()), Totals())
-    holder.has_rotted(0, "bad")
+    holder.is_corrupt(0, "bad")
     assert asyncio.run(holder.readable([0])).names == [(0, "good")]
     assert asyncio.run(holder.listed([0])).names == [(0, "bad"), (0, "good")]

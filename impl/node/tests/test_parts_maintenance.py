@@ -33,7 +33,7 @@ from impl.storage.parts import PartStore
 from impl.storage.store import Store
 from impl.storage.tests.rig import BadSectors, Remembering, head
 from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
-from impl.storage.tests.test_corrupt_rows import rot
+from impl.storage.tests.test_corrupt_rows import corrupt_row
 from impl.tests.moved import assert_moved
 
 GROUP: Final = ReplicaSet(("n1", "n2"), 1)
@@ -239,7 +239,7 @@ def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_
         async with running(tmp_path, named):
             pass
         for disk in ("a", "b"):
-            rot(tmp_path / disk, "head = x'c1'", corrupt)
+            corrupt_row(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
             slot = slot_of(corrupt, SLOTS)
             await node.parts.put(slot, digest_of("another"), [body_of("another")])
@@ -272,7 +272,7 @@ def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_othe
             for path in (*PATHS, beside):
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
         for disk in ("a", "b"):
-            rot(tmp_path / disk, "head = x'c1'", corrupt)
+            corrupt_row(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
             await node.evictor.look()
             assert node.there() == {corrupt}

@@ -119,9 +119,9 @@ class Cluster:
 
     def deliver(self, message: Message) -> None:
         if message.reply is not None:
-            self._answer(message.asking, message.acceptor, message.reply)
+            self._respond(message.asking, message.acceptor, message.reply)
         else:
-            self._answer(message.asking, message.acceptor, self._handle(message.acceptor, message.asking.request))
+            self._respond(message.asking, message.acceptor, self._handle(message.acceptor, message.asking.request))
 
     # -- one attempt: as _attempt, _prepare, _propose, _claim and _accept of impl/node/coordinator/coordinator.py
 
@@ -208,16 +208,16 @@ class Cluster:
             if fate in ("late", "twice", "once more later"):
                 self._in_flight.append(message)
             if fate == "full":
-                self._answer(asking, acceptor, Failure("disk_full"))
+                self._respond(asking, acceptor, Failure("disk_full"))
             if fate in ("lost", "late", "full"):
                 continue
             reply = self._handle(acceptor, asking.request)
             if fate == "failed":  # after a disk error, it is unknown whether the step was stored
-                self._answer(asking, acceptor, Failure("io_error"))
+                self._respond(asking, acceptor, Failure("io_error"))
             elif fate == "answer late":
                 self._in_flight.append(Message(asking, acceptor, reply))
             elif fate not in ("answer lost", "once more later"):
-                self._answer(asking, acceptor, reply)
+                self._respond(asking, acceptor, reply)
 
     def _handle(self, acceptor: str, request: Request) -> Reply:
         register = self.registers[acceptor]
@@ -235,7 +235,7 @@ class Cluster:
             return State(step.register.promised, step.register.accepted, None)
         return State(step.register.promised, step.register.accepted, step.register.head)
 
-    def _answer(self, asking: Asking, acceptor: str, reply: Reply | PeerError) -> None:
+    def _respond(self, asking: Asking, acceptor: str, reply: Reply | PeerError) -> None:
         if acceptor not in asking.waiting:
             return
         asking.waiting.remove(acceptor)
@@ -246,7 +246,7 @@ class Cluster:
     def _time_out(self, asking: Asking | None) -> None:
         if asking is not None:
             for acceptor in sorted(asking.waiting):
-                self._answer(asking, acceptor, UNREACHABLE)
+                self._respond(asking, acceptor, UNREACHABLE)
 
     def _conclude(self, asking: Asking, verdict: Literal["quorum", "impossible"]) -> None:
         """Act on a verdict, once, and only for the coordinator's current request."""

@@ -48,16 +48,16 @@ def test_a_node_that_nobody_reaches_is_suspected_and_then_down() -> None:
     view.merge([Rumour(name, (1, 1), 0) for name in NAMES[1:]], 0.0)
     asked = []
     times = [step * 0.1 for step in range(80)]
-    story: dict[Health, float] = {}
+    scenario: dict[Health, float] = {}
     for now_s in times:
         for name in NAMES[2:]:
             view.reached(name, now_s)
         asked += view.tick(now_s)
-        story.setdefault(view.health("n2"), now_s)
+        scenario.setdefault(view.health("n2"), now_s)
     first = UNREACHED_S + VOUCH_S
-    assert list(story) == [Health.ALIVE, Health.SUSPECT, Health.DOWN]
-    assert first <= story[Health.SUSPECT] < first + 0.3
-    assert first + SUSPECT_S <= story[Health.DOWN] < first + SUSPECT_S + 0.5
+    assert list(scenario) == [Health.ALIVE, Health.SUSPECT, Health.DOWN]
+    assert first <= scenario[Health.SUSPECT] < first + 0.3
+    assert first + SUSPECT_S <= scenario[Health.DOWN] < first + SUSPECT_S + 0.5
     assert {probe.node for probe in asked} == {"n2"}
     assert all(set(probe.through) == {"n3", "n4"} and len(probe.through) <= ASKED for probe in asked)
 
@@ -113,7 +113,7 @@ class Cluster(RuleBasedStateMachine):
         return LivenessView(name, self.incarnations[name], [other for other in NAMES if other != name])
 
     @rule(a=st.sampled_from(NAMES), b=st.sampled_from(NAMES))
-    def cut_or_mend(self, a: str, b: str) -> None:
+    def cut_or_heal(self, a: str, b: str) -> None:
         if a != b:
             self.cut ^= {(a, b), (b, a)}
 

@@ -19,7 +19,7 @@ def cluster(nodes: int) -> Membership:
     return founded(sites, place(sites, 3, 32), 2)
 
 
-def settled(now: Membership) -> tuple[Membership, int]:
+def converged(now: Membership) -> tuple[Membership, int]:
     """The end of a change, and how many copies of slots it made."""
     copies = 0
     while (now := advanced(now)).move:
@@ -34,7 +34,7 @@ def test_a_change_of_one_node_copies_only_what_it_gains_or_loses(
     nodes: int, of: int, weight: float, goes: bool
 ) -> None:
     before, node = cluster(nodes), f"n{of}"
-    after, copies = settled(wanting(before, [Member(node, node, weight, "dead" if goes else "active")], 3, 2))
+    after, copies = converged(wanting(before, [Member(node, node, weight, "dead" if goes else "active")], 3, 2))
     held = [sum(node in group.nodes for group in each.groups) for each in (before, after)]
     assert copies == abs(held[1] - held[0])
     assert [set(group.nodes) for group in after.groups] == [set(nodes) for nodes in goal(after)]
@@ -49,7 +49,7 @@ def test_a_replacement_copies_only_the_slots_of_the_node_that_it_replaces(nodes:
         old = [member for member in now.members if member.state == "active"][place_of % nodes]
         new = Member(f"new{number}", old.rack, old.weight, placed_as=old.placed_as or old.node)
         held = sum(old.node in group.nodes for group in now.groups)
-        now, copies = settled(wanting(now, [replace(old, state="leaving"), new], 3, 2))
+        now, copies = converged(wanting(now, [replace(old, state="leaving"), new], 3, 2))
         assert copies == held == sum(new.node in group.nodes for group in now.groups)
     back = wanting(now, [replace(member, state="active") for member in now.members], 3, 2)
     assert goal(back) == place([Site(member.node, member.rack) for member in now.members], 3, 32)
@@ -57,8 +57,8 @@ def test_a_replacement_copies_only_the_slots_of_the_node_that_it_replaces(nodes:
 
 def test_a_node_that_returns_to_a_slot_never_claims_there_again() -> None:
     before = cluster(4)
-    away, _ = settled(wanting(before, [replace(before.members[0], state="leaving")], 3, 2))
-    back, _ = settled(wanting(away, before.members, 3, 2))
+    away, _ = converged(wanting(before, [replace(before.members[0], state="leaving")], 3, 2))
+    back, _ = converged(wanting(away, before.members, 3, 2))
     assert [group.is_claimable for group in back.groups] == [group.preferred != "n0" for group in before.groups]
 
 

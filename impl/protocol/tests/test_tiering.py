@@ -50,25 +50,31 @@ def test_nothing_is_sent_over_what_is_as_new_and_a_delete_only_over_something(he
 
 @given(heads, seen_ones)
 def test_an_object_of_an_earlier_cluster_counts_as_foreign(head: Head, seen: Seen) -> None:
-    judged = as_ours(head, seen)
-    assert judged.generation <= head.generation and judged.etag == seen.etag
-    if judged.generation == head.generation:
-        assert judged.head_etag == (head.etag or "")
-    if judged != seen:
-        assert judged.generation == 0, "and it is replaced"
+    classified = as_ours(head, seen)
+    assert classified.generation <= head.generation and classified.etag == seen.etag
+    if classified.generation == head.generation:
+        assert classified.head_etag == (head.etag or "")
+    if classified != seen:
+        assert classified.generation == 0, "and it is replaced"
 
 
 @given(heads)
 def test_the_same_bytes_in_the_same_generation_are_ours_only_if_the_same_write_made_them(head: Head) -> None:
-    def judged(write: str) -> int:
+    def classified(write: str) -> int:
         return as_ours(head, Seen(True, head.generation, "etag", "", head.etag or "", write)).generation
 
     earlier = msgspec.structs.replace(head, updated_at_ms=head.updated_at_ms - 1)
-    assert [judged(write) for write in (write_of(head), "", write_of(earlier))] == [head.generation, head.generation, 0]
+    assert [classified(write) for write in (write_of(head), "", write_of(earlier))] == [
+        head.generation,
+        head.generation,
+        0,
+    ]
 
 
 @given(registers, generations, st.booleans())
-def test_what_is_on_record_only_grows_until_it_is_doubted(register: Register, generation: int, finalized: bool) -> None:
+def test_what_is_on_record_only_grows_until_it_is_invalidated(
+    register: Register, generation: int, finalized: bool
+) -> None:
     step = on_confirm(register, "p", generation, "learned", "", finalized)
     after = step.register
     assert (after.archived, after.is_finalized) >= (register.archived, register.is_finalized)
@@ -76,20 +82,20 @@ def test_what_is_on_record_only_grows_until_it_is_doubted(register: Register, ge
     assert step.taken == (after != register) == (step.event is not None)
     if step.taken:
         assert after.is_finalized == (finalized or generation == 1)
-    doubted = on_invalidate(after, "p", after.archived, "")
-    assert (doubted.register.archived, doubted.register.is_finalized) == (0, False)
-    assert on_confirm(doubted.register, "p", generation, "ship", "").taken
+    invalidated = on_invalidate(after, "p", after.archived, "")
+    assert (invalidated.register.archived, invalidated.register.is_finalized) == (0, False)
+    assert on_confirm(invalidated.register, "p", generation, "ship", "").taken
 
 
 @given(registers, generations)
-def test_only_what_is_on_record_is_settled(register: Register, generation: int) -> None:
+def test_only_what_is_on_record_is_finalized(register: Register, generation: int) -> None:
     step = on_finalize(register, "p", generation, 1.0, 1.0, "")
     assert step.taken == (register.archived == generation and not register.is_finalized)
     assert step.register.archived == register.archived
 
 
 @given(registers)
-def test_only_the_settled_null_version_is_evicted(register: Register) -> None:
+def test_only_the_finalized_null_version_is_evicted(register: Register) -> None:
     head = register.head
     assert head is not None
     if may_evict(register):

@@ -151,7 +151,7 @@ class VolumeDevice:
         request = self._trace_begin(start, end)
         async with self._request("read", (start, end), end - start):
             self._read_ahead(start, end)
-            seq, content = await self._look(self._tree.read, start, end)
+            seq, content = await self._query(self._tree.read, start, end)
         self._trace_response(request, seq, start, content)
         return content
 
@@ -167,7 +167,7 @@ class VolumeDevice:
         """Replace a range, durably, with what `edit` makes of it, unless that raises. No write comes in between."""
         async with self._request("write", (start, end), end - start):
             async with self.writer.turn:
-                _, content = await self._look(self._tree.read, start, end)
+                _, content = await self._query(self._tree.read, start, end)
                 await self.writer.write(BlockRun(start, end, edit(content)))
             await self.writer.flush(start, end)
 
@@ -182,7 +182,7 @@ class VolumeDevice:
     async def allocated(self, start: int, end: int) -> list[Range]:
         """The parts of a range that take space; the rest is zeros."""
         async with self._request("status", (start, end)):
-            _, runs = await self._look(self._tree.runs, start, end)
+            _, runs = await self._query(self._tree.runs, start, end)
         return joined((run.start, run.end) for run in runs)
 
     async def changed(self, other: Snapshot, start: int, end: int) -> list[Range]:
@@ -226,23 +226,23 @@ class VolumeDevice:
             if is_durable or self.volume.write_through:
                 await self.writer.flush(run.start, run.end)
 
-    async def _look(
+    async def _query(
         self, at: Callable[[Ref, int, int, list[BlockRun]], Awaitable[Result]], start: int, end: int
     ) -> tuple[int, Result]:
         """Apply a method of the tree to the current image; returns the number of its record, too."""
         journal = self._journal
-        await self._settle(start, end)
+        await self._sync_range(start, end)
         while True:
             seq, base = journal.seq, journal.base
             try:
                 return seq, await at(journal.root, start, end, journal.tail.within(start, end))
             except ChecksumMismatch:
                 await self.refresh()
-                await self._settle(start, end)
+                await self._sync_range(start, end)
                 if journal.base == base:  # otherwise, a newer checkpoint may have made the object garbage
                     raise
 
-    async def _settle(self, start: int, end: int) -> None:
+    async def _sync_range(self, start: int, end: int) -> None:
         if self._writer is not None:
             await self._writer.flush(start, end)
         elif self._export.snapshot is None:

@@ -208,7 +208,7 @@ class Gateway:
                 await self._release(attachment)
             elif attachment.writer is not None and not attachment.writer.failure:
                 await self._tidy(attachment, attachment.writer)
-        except AmberioError as error:  # the next look tries again
+        except AmberioError as error:  # the next pass tries again
             log.warning("the maintenance of a volume failed", volume=attachment.name, reason=str(error))
 
     async def _tidy(self, attachment: _Attachment, writer: VolumeWriter) -> None:

@@ -184,14 +184,14 @@ class Delta(msgspec.Struct, frozen=True):
 async def delta_of(tree: ExtentMap, since: Ref, snapshot: Snapshot, start: int) -> Delta:
     """The first changes, from `start` on, that turn the image `since` into the snapshot."""
     pieces: list[DeltaPiece] = []
-    room = CONTENT_BYTES_MAX
+    left_bytes = CONTENT_BYTES_MAX
     async for changed in tree.differences(since, snapshot.root, start, snapshot.size_bytes):
         mapped = [(run.start, run.end) for run in await tree.runs(snapshot.root, *changed)]
         for low, high, is_mapped in alternating(mapped, *changed):
-            end = min(high, low + room) if is_mapped else high
+            end = min(high, low + left_bytes) if is_mapped else high
             pieces.append(DeltaPiece(low, end, await tree.read(snapshot.root, low, end) if is_mapped else b""))
-            room -= len(pieces[-1].content)
-            if not room or len(pieces) == PIECES_MAX:
+            left_bytes -= len(pieces[-1].content)
+            if not left_bytes or len(pieces) == PIECES_MAX:
                 return Delta(pieces, end)
     return Delta(pieces)
 

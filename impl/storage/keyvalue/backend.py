@@ -11,7 +11,7 @@ Changes = Mapping[str, bytes | None]
 class KeyValueBackend(Protocol):
     """All methods block, and raise the errors of `impl/storage/engine.py`. One thread calls them, and others `get`.
 
-    Values carry checksums, and the set of all values a digest. So a backend need not notice a value that has rotted or
+    Values carry checksums, and the set of all values a digest. So a backend need not notice a value that is corrupt or
     vanished; it must notice a commit that is missing between two others, and raise Damaged when it is opened.
     """
 

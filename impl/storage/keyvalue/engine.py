@@ -160,7 +160,7 @@ class KeyValueEngine(KeyValueView):
         return RegisterRecord(put.slot, unbodied, True, is_agreed, is_unshipped), head.body
 
     def _fresh(self, path: str, ballot: Ballot) -> tuple[RegisterRecord, bytes] | None:
-        """The record of a deletion at this ballot that is not agreed on yet; not if it has rotted."""
+        """The record of a deletion at this ballot that is not agreed on yet; not if it is corrupt."""
         entry = self._index.entries.get(path, LOST)
         if entry.deletion and not entry.is_agreed and entry.accepted == ballot:
             with suppress(BadRecord):
@@ -234,7 +234,7 @@ class KeyValueEngine(KeyValueView):
         self._digest = Digest(FORMAT, hashes, values)
 
     def _read(self, key: str, floors: dict[int, Register]) -> int:
-        """Take in one record; returns its checksum, or 0 if it has rotted and the disk can do without it."""
+        """Take in one record; returns its checksum, or 0 if it is corrupt and the disk can do without it."""
         value = self._backend.get(key)
         try:
             if key.startswith(REGISTERS):

@@ -26,7 +26,7 @@ class IndexEntry(msgspec.Struct, frozen=True, gc=False):
 
 
 LOST: Final = IndexEntry(-1, NO_BALLOT)
-"""For a record that had rotted before the start: only its path is known."""
+"""For a record that was corrupt before the start: only its path is known."""
 
 
 def entry_of(stored: RegisterRecord) -> IndexEntry:

@@ -203,7 +203,7 @@ class KeyValueView:
 
 
 def _intact(rows: Iterable[Loaded | CorruptRow]) -> list[tuple[str, Register]]:
-    """Paths and registers; raises CorruptRows with all that have rotted."""
+    """Paths and registers; raises CorruptRows with all that are corrupt."""
     rows = list(rows)
     if corrupt := [row for row in rows if isinstance(row, CorruptRow)]:
         raise CorruptRows(corrupt)

@@ -28,7 +28,7 @@ class Wal:
     """Opens the log and cuts off a torn end. Raises Corrupt, OSError; after either, it must be opened again.
 
     `end` is the LSN of the next record, and all records below `durable` are synced. If the caller syncs each record
-    before the next (`is_each_synced`), a bad record in front of a good one has rotted, and is not taken for the end.
+    before the next (`is_each_synced`), a bad record in front of a good one is corrupt, and is not taken for the end.
     """
 
     def __init__(
@@ -143,7 +143,7 @@ class Wal:
         return lsn
 
     def _ends_with_a_record(self, base: int, bad: int) -> bool:
-        """Does a good record end the segment, after this bad one? Its length may have rotted, and so lead nowhere."""
+        """Does a good record end the segment, after this bad one? Its length may be corrupt, and so lead nowhere."""
         name = _name(base)
         rest = self._files.read(name, bad - base, self._files.size_bytes(name) - (bad - base))
         last = len(rest) - _HEADER.size

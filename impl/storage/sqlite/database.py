@@ -76,10 +76,10 @@ def open_database(
             connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
         else:
             if connection.reserve_bytes() != pages.CHECKSUM_BYTES:
-                raise apsw.CorruptError("its header has rotted")  # which also records whether pages have checksums
+                raise apsw.CorruptError("its header is corrupt")  # which also records whether pages have checksums
             taken, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
-            if is_fsynced and log_end.has_rotted(found_log, vfs, taken):
-                raise apsw.CorruptError("its log has rotted")
+            if is_fsynced and log_end.is_corrupt(found_log, vfs, taken):
+                raise apsw.CorruptError("its log is corrupt")
         connection.pragma("journal_mode", "wal")
         connection.pragma("synchronous", "full" if is_fsynced else "off")
         connection.pragma("wal_autocheckpoint", 0)
@@ -98,7 +98,7 @@ def open_database(
 def abandon(connection: apsw.Connection) -> None:
     """Close the connection without copying the log back.
 
-    That would delete the log, and what had rotted there would be missing unnoticed at the next start.
+    That would delete the log, and what was corrupt there would be missing unnoticed at the next start.
     """
     with contextlib.suppress(apsw.ConnectionClosedError):
         connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
@@ -107,7 +107,9 @@ def abandon(connection: apsw.Connection) -> None:
 
 def _unusable(file: Path, error: apsw.Error) -> AmberioError:
     if isinstance(error, apsw.FullError | apsw.IOError | apsw.CantOpenError) and not _has_free_space(file.parent):
-        return DiskFull(f"{file.parent}: the disk is full, and has no room for a start; free {START_BYTES} bytes there")
+        return DiskFull(
+            f"{file.parent}: the disk is full, and has no space for a start; free {START_BYTES} bytes there"
+        )
     remedy = replacement(file.parent)
     if pages.is_damage(error) or isinstance(error, apsw.NotADBError):
         return Damaged(f"{file}: cannot be used as a database: {error}; {remedy}")
@@ -128,7 +130,7 @@ def as_error(error: apsw.Error) -> AmberioError:
     if isinstance(error, apsw.FullError):
         return DiskFull(f"the disk is full: {error}; nothing was written here")
     if pages.is_damage(error):
-        return CorruptPages(f"the database has rotted, and nobody knows what is missing: {error}")
+        return CorruptPages(f"the database is corrupt, and it is unknown what is missing: {error}")
     return InternalError(f"the disk failed: {error}")
 
 
@@ -156,7 +158,7 @@ def copy_back(connection: apsw.Connection) -> None:
 
 
 def cut_log(connection: apsw.Connection) -> None:
-    """Copy the log back and truncate it, if there is room to do so and there are no readers."""
+    """Copy the log back and truncate it, if there is space to do so and there are no readers."""
     connection.set_busy_timeout(0)
     try:
         connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)

@@ -1,8 +1,8 @@
 """Checks the log that a killed node left, as SQLite takes a corrupt log for one that ends there; and makes it durable.
 
 Each entry of the log (a frame: a header and a page) has a checksum over everything before it. So for SQLite the log
-ends at the first wrong frame, whether that has rotted, or belongs to a commit that a power cut broke off. But no commit
-begins before the last one is on disk. So if a frame beyond that end continues a whole commit, the log has rotted. It is
+ends at the first wrong frame, whether that is corrupt, or belongs to a commit that a power cut broke off. But no commit
+begins before the last one is on disk. So if a frame beyond that end continues a whole commit, the log is corrupt. It is
 not enough to count the commits there: several may have been broken off, at earlier starts or by failed syncs.
 Format: https://sqlite.org/fileformat2.html#walformat
 """
@@ -28,10 +28,10 @@ CHUNK_BYTES: Final = 64 * 1024
 Checksum = tuple[int, int]
 
 
-def has_rotted(log: Path, vfs: str | None, taken: int) -> bool:
+def is_corrupt(log: Path, vfs: str | None, taken: int) -> bool:
     """Did SQLite ignore whole commits of this log, of which it accepted `taken` frames? Raises apsw.Error.
 
-    Call it before anything is written. The very last commit may have rotted unnoticed: it looks like one broken off.
+    Call it before anything is written. The very last commit may be corrupt unnoticed: it looks like one broken off.
     """
     with _opened(log, vfs, apsw.SQLITE_OPEN_READONLY) as file:
         return file is not None and file.xFileSize() >= HEADER_BYTES and _Frames(file).go_on_after(taken)
@@ -79,7 +79,7 @@ class _Frames:
         self._order = ">" if struct.unpack_from(">I", self._header)[0] == BIG_ENDIAN else "<"
 
     def go_on_after(self, taken: int) -> bool:
-        """Does a frame continue a commit that ends after frame `taken`? Also true if the log's header has rotted."""
+        """Does a frame continue a commit that ends after frame `taken`? Also true if the log's header is corrupt."""
         if struct.unpack_from(">II", self._header, 24) != self._sum(self._header[:24], (0, 0)):
             return True
         salts = self._header[16:24]  # frames with other salts are left over from an earlier log

@@ -135,7 +135,7 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
     """Bring the database from the format `seen` to FORMAT. No other connection may have it open.
 
     Raises DiskFull, and ConfigError if the backup cannot be made; then the registers are as they were, except that
-    corrupt pages are mended. Raises apsw.Error if the disk fails.
+    corrupt pages are repaired. Raises apsw.Error if the disk fails.
     """
     if seen == FORMAT:
         return
@@ -148,7 +148,7 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
             if not pages.is_damage(error):
                 raise
             lost = repair.rebuild(connection, file, vfs, keep=True)
-            log.error("pages had rotted, and are mended before the backup", file=str(file), lost_registers=len(lost))
+            log.error("pages are corrupt, and are repaired before the backup", file=str(file), lost_registers=len(lost))
             back_up(connection, backup, vfs)
     connection.pragma("temp_store", "memory")  # some 25 bytes a row; the system's temporary directory may be tiny
     try:
@@ -157,7 +157,9 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
                 STEPS[number](connection)
             connection.pragma("user_version", FORMAT)
     except apsw.FullError:
-        raise DiskFull(f"{connection.filename}: the disk is too full to write format {FORMAT}; make room") from None
+        raise DiskFull(
+            f"{connection.filename}: the disk is too full to write format {FORMAT}; free some space"
+        ) from None
     finally:
         connection.pragma("temp_store", "default")
     if seen:
@@ -174,7 +176,7 @@ def back_up(connection: apsw.Connection, to: Path, vfs: str | None = None) -> No
 
     Raises DiskFull; ConfigError if another file is in the way or the copy differs from the original; apsw.Error.
     """
-    _need_room(connection, to, vfs)
+    _require_space(connection, to, vfs)
     try:
         copy = _open(to, vfs)
         # one transaction: an earlier backup stays intact until all of the copy is on disk
@@ -191,7 +193,7 @@ def back_up(connection: apsw.Connection, to: Path, vfs: str | None = None) -> No
             _sync(to.parent)
         _compare(connection, to, vfs)
     except apsw.FullError:
-        raise _no_room(to) from None
+        raise _no_space(to) from None
     except apsw.NotADBError:
         raise ConfigError(f"{to}: is in the way of the backup, and no database; move it elsewhere") from None
 
@@ -204,7 +206,7 @@ def _open(file: Path, vfs: str | None) -> apsw.Connection:
     return connection
 
 
-def _need_room(connection: apsw.Connection, to: Path, vfs: str | None) -> None:
+def _require_space(connection: apsw.Connection, to: Path, vfs: str | None) -> None:
     if vfs is not None:
         return  # a simulated disk reports itself when it is full
     size_bytes = int(connection.pragma("page_count")) * int(connection.pragma("page_size")) * COPIES
@@ -212,11 +214,13 @@ def _need_room(connection: apsw.Connection, to: Path, vfs: str | None) -> None:
         size_bytes += to.stat().st_size  # kept until the new copy is whole
     free_bytes = shutil.disk_usage(to.parent).free
     if free_bytes < size_bytes + SPARE_BYTES:
-        raise _no_room(to, f"{size_bytes + SPARE_BYTES} bytes are needed, {free_bytes} are free")
+        raise _no_space(to, f"{size_bytes + SPARE_BYTES} bytes are needed, {free_bytes} are free")
 
 
-def _no_room(to: Path, why: str = "the disk is full") -> DiskFull:
-    return DiskFull(f"{to}: no room for a backup, so the data is not migrated: {why}; nothing was changed; make room")
+def _no_space(to: Path, why: str = "the disk is full") -> DiskFull:
+    return DiskFull(
+        f"{to}: no space for a backup, so the data is not migrated: {why}; nothing was changed; free some space"
+    )
 
 
 def _compare(connection: apsw.Connection, to: Path, vfs: str | None) -> None:

@@ -1,10 +1,10 @@
-"""Rebuilds a database in which pages have rotted, from everything that can still be read. Blocking.
+"""Rebuilds a database in which pages are corrupt, from everything that can still be read. Blocking.
 
 Nothing is taken from a corrupt page (pages.py), not even a row whose own checksums are right: a corrupt pointer may
 lead to an older one. But each path is stored twice, in its row and in one of the indexes `objects`, `fresh_deletions`
 and `agreed`. So indexes are rebuilt from rows, and the paths of unreadable rows are known from the indexes: those
 registers are lost to this node, which recovers them from other nodes (impl/node/maintenance/recoverer.py). If neither
-can be read, or a page of another table has rotted, nobody can know what is missing, and the whole disk is lost.
+can be read, or a page of another table is corrupt, it is unknown what is missing, and the whole disk is lost.
 """
 
 import shutil
@@ -42,7 +42,7 @@ def rebuild(
     """Rewrite the whole database in one transaction; returns the paths whose registers are lost.
 
     With `keep`, a copy of the old database is kept if anything is lost.
-    Raises apsw.Error, and then nothing has changed: FullError, or one that `is_damage` if nobody can know what is
+    Raises apsw.Error, and then nothing has changed: FullError, or one that `is_damage` if it is unknown what is
     missing.
     """
     with _copy(connection, file, vfs) as copy:

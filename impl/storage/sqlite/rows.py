@@ -163,7 +163,7 @@ def _corrupt(row: Sequence[Any]) -> CorruptRow:
     name = path if isinstance(path, bytes) else repr(path).encode()
     is_path_right = _hash(name) == path_checksum
     if not is_path_right and isinstance(head, bytes | None) and isinstance(body_checksum, bytes | None):
-        is_path_right = _checksum(name, body_checksum, head, *plain) == checksum  # only the path's checksum has rotted
+        is_path_right = _checksum(name, body_checksum, head, *plain) == checksum  # only the path's checksum is corrupt
     _, _, _, accepted, accepted_node, _, _, _, unshipped_bytes, quarantined = plain
     is_ballot = isinstance(accepted, int) and isinstance(accepted_node, bytes)
     return CorruptRow(

@@ -50,7 +50,7 @@ def slot_of(path: str) -> int:
 
 
 class Burst:
-    """Steps asked for at once, then a read of each of their paths; what finds no room is asked for once more.
+    """Steps asked for at once, then a read of each of their paths; what finds no space is asked for once more.
 
     `answers` has the answers in the order in which they came, up to the power cut.
     """

@@ -30,7 +30,7 @@ QUICK: Final = MEMORY if os.access(MEMORY, os.W_OK) else None
 
 OpenStore = Callable[[Path, int], Store]
 """Opens the store of a node in a directory, with a cache of so many bytes; `begin` was not called yet."""
-Story = Callable[[Store], Awaitable[None]]
+Scenario = Callable[[Store], Awaitable[None]]
 
 
 def slot(path: str) -> int:
@@ -97,13 +97,13 @@ async def serving(
         await store.close()
 
 
-def play(engine: OpenStore, directory: Path, *stories: Story) -> None:
-    """Play each story on the same node, which restarts in between."""
+def play(engine: OpenStore, directory: Path, *scenarios: Scenario) -> None:
+    """Play each scenario on the same node, which restarts in between."""
 
     async def run() -> None:
-        for story in stories:
+        for scenario in scenarios:
             async with asyncio.timeout(3 * WAIT_S), serving(engine, directory) as store:
-                await story(store)
+                await scenario(store)
 
     asyncio.run(run())
 

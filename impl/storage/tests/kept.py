@@ -47,7 +47,7 @@ class KeptRegisters:
             if register.head is not None and slot_of(path) == slot
         }
 
-    def settle(self, burst: Burst, is_dead: bool) -> list[AmberioError]:
+    def resolve(self, burst: Burst, is_dead: bool) -> list[AmberioError]:
         """Take over what was answered, in the order in which it came; what was refused."""
         waiting = {path: [step for step in burst.asked if step.path == path and step.what != "read"] for path in PATHS}
         published = {path: [self.of(path)] for path in PATHS}
@@ -133,7 +133,7 @@ class KeptParts:
         self.unused.pop(part, None)
 
     def seen(self, named: set[Part], unused: set[Part], now_s: float) -> dict[Part, float]:
-        """A look has found these; since when those of them are unused that are."""
+        """A pass has found these; since when those of them are unused that are."""
         for part in named:
             self.used(part)
         for part in unused - self.held.keys():

@@ -1,7 +1,7 @@
 """A disk on which the power can fail, or a process be killed, or an fsync fail, at a given write; on real files.
 
 SQLite writes through a VFS that passes everything on to the system and remembers what was not synced yet; parts are
-written through a Disk door that does the same. At the given moment, what is left is recorded, and later writes no
+written through a Disk interface that does the same. At the given moment, what is left is recorded, and later writes no
 longer change it.
 """
 
@@ -23,7 +23,7 @@ SECTOR_BYTES: Final = 512
 
 
 class _Durable:
-    """What of a file is on the platter, and the writes since, in order; None for data is a truncation."""
+    """What of a file is on the medium, and the writes since, in order; None for data is a truncation."""
 
     def __init__(self, content: bytes) -> None:
         self.synced = bytearray(content)
@@ -35,7 +35,7 @@ class _Durable:
         self.unsynced.clear()
 
     def left(self, rng: random.Random | None) -> bytes:
-        """All of it, or what happened to reach the platter: each write whole, torn or not at all."""
+        """All of it, or what happened to reach the medium: each write whole, torn or not at all."""
         content = bytearray(self.synced)
         for offset, written in self.unsynced:
             fate = rng.random() if rng is not None else 1.0
@@ -77,12 +77,12 @@ class PoweredDisk(RealDisk):
 
     # -- what a test does to it
 
-    def strike(self, trouble: Trouble, after_writes: int, seed: int) -> None:
+    def inject(self, trouble: Trouble, after_writes: int, seed: int) -> None:
         """Trouble comes when so many more writes and syncs were asked for; `seed` decides what a power cut leaves."""
         self._trouble, self._writes_left, self._rng = trouble, after_writes, random.Random(seed)
 
     @property
-    def has_struck(self) -> bool:
+    def has_taken_effect(self) -> bool:
         return self._trouble is not None and self._writes_left < 0
 
     def start_again(self) -> None:
@@ -149,7 +149,7 @@ class PoweredDisk(RealDisk):
             self._files.pop(str(file), None)
         super().remove(file)
 
-    def rot(self, file: Path) -> None:
+    def corrupt(self, file: Path) -> None:
         """Flip a bit of a file."""
         content = bytearray(file.read_bytes())
         content[len(content) // 2] ^= 1
@@ -170,7 +170,7 @@ class PoweredDisk(RealDisk):
 
 
 class PoweredFiles(PoweredDisk):
-    """Also strikes at the removal of a file, which a power cut may undo until its directory is synced.
+    """Also injects at the removal of a file, which a power cut may undo until its directory is synced.
 
     Whole files are written before or after the trouble, and their syncs fail, too.
     """
@@ -200,7 +200,7 @@ class PoweredFiles(PoweredDisk):
 
     def _sync(self) -> None:
         self._count_down()
-        if self._trouble == "fsync fails" and self.has_struck:
+        if self._trouble == "fsync fails" and self.has_taken_effect:
             raise OSError(errno.EIO, "fsync failed, as the test wants it")
 
     def _die(self) -> None:

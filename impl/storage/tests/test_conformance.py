@@ -1,4 +1,4 @@
-"""What every implementation of `impl/storage/interface.py` must do; `engines.py` lists them.
+"""What every implementation of `impl/storage/store.py` must do; `engines.py` lists them.
 
 `test_conformance_pages.py` has the queries that are answered in pages.
 """
@@ -192,14 +192,14 @@ def test_no_round_and_no_incarnation_is_ever_used_again(engine: OpenStore, start
     rounds: list[range] = []
     incarnations: list[int] = []
 
-    async def story(store: Store, counts: list[int]) -> None:
+    async def scenario(store: Store, counts: list[int]) -> None:
         incarnations.append(store.records.incarnation)
         for count in counts:
             first = await store.records.reserve_rounds(count)
             rounds.append(range(first, first + count))
 
     with scratch() as directory:
-        play(engine, directory, *(partial(story, counts=counts) for counts in starts))
+        play(engine, directory, *(partial(scenario, counts=counts) for counts in starts))
     assert all(earlier.stop <= later.start for earlier, later in pairwise(rounds))
     assert all(earlier < later for earlier, later in pairwise(incarnations))
 
@@ -215,7 +215,9 @@ def test_what_a_node_has_recorded_outlives_its_process(engine: OpenStore, tmp_pa
         await store.queries.keep_imported_part("p", "etag", 1, "digest")
 
     async def recall(store: Store) -> None:
-        assert (store.records.disk_generation, store.records.disk_generations) == (1, {"n2": 3}), "a life only rises"
+        assert (store.records.disk_generation, store.records.disk_generations) == (1, {"n2": 3}), (
+            "a disk generation only rises"
+        )
         assert await store.records.counter("place") == 7
         assert await store.queries.imported_part("p", "etag", 1) == "digest"
         assert await store.queries.imported_part("p", "other", 1) is None
@@ -252,10 +254,10 @@ def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: Op
             await store.registers.apply("p", slot("p"), accepting("p", ballot))
             assert store.watermarks.own == before | {rising.risen: before[rising.risen] + 1}
 
-    async def look(store: Store) -> None:
+    async def inspect(store: Store) -> None:
         assert sum(store.watermarks.own.values()) == 1 and store.watermarks.known == {"n2/1": 4}
 
-    play(engine, tmp_path, write, look)
+    play(engine, tmp_path, write, inspect)
 
 
 @every_engine
@@ -280,11 +282,11 @@ def test_a_slot_that_is_caught_up_promises_no_less_than_was_promised_before(
         for promised in (floor, lower):
             floors = {lost: Register(Ballot(promised, "n2"), NO_BALLOT, vacant(4))}
             await store.registers.caught_up(floors, events.Back(read="q", counted=(), slots=(lost,), total_slots=SLOTS))
-        await look(store)
+        await inspect(store)
 
-    async def look(store: Store) -> None:
+    async def inspect(store: Store) -> None:
         assert store.disks.behind == {(lost + 1) % SLOTS}
         assert await store.registers.read(other) == wanted and store.registers.floors([lost]) == [(lost, wanted)]
         assert (await store.registers.read("lost")).accepted == Ballot(20, "n1"), "a path that has a row is as it was"
 
-    play(engine, tmp_path, catch_up, look)
+    play(engine, tmp_path, catch_up, inspect)

@@ -1,6 +1,6 @@
 """What every engine of `impl/storage/engines.py` must hold and answer (model.py), whatever happens to its disk.
 
-Here the disk is `power.py`, which sees SQLite and the `Disk` door. `tracegen sim --target crash` sees every system
+Here the disk is `power.py`, which sees SQLite and the `Disk` interface. `tracegen sim --target crash` sees every system
 call.
 """
 
@@ -71,19 +71,19 @@ class EngineMachine(RuleBasedStateMachine):
     )
     def run_into_trouble(self, asked: list[Action], trouble: Trouble, after_writes: int, seed: int) -> None:
         """All that was acknowledged is there afterwards; the commit that was under way is there as a whole, or not."""
-        self.disk.strike(trouble, after_writes, seed)
+        self.disk.inject(trouble, after_writes, seed)
         possible = []
         for action in asked:
             possible = [self.model.after(self.model.numbered(action))] if isinstance(action, Batch) else []
             try:
                 self.act(action)
             except AmberioError:
-                assert self.disk.has_struck, "only trouble makes an engine fail"
+                assert self.disk.has_taken_effect, "only trouble makes an engine fail"
                 break
             if self.disk.is_dead:
                 break
             possible = []
-        self.has_struck = self.disk.has_struck
+        self.has_taken_effect = self.disk.has_taken_effect
         self.abandon()
         self.disk.start_again()
         try:
@@ -129,6 +129,6 @@ def test_trouble_at_each_write_of_a_workload_loses_nothing(name: str, trouble: T
             machine.run_into_trouble(asked, trouble, after_writes, seed=after_writes)
         finally:
             machine.teardown()
-        if not machine.has_struck:
+        if not machine.has_taken_effect:
             break
     assert after_writes > len(asked), "the disk must see the engine's writes"

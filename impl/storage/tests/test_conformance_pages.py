@@ -1,4 +1,4 @@
-"""What every implementation of `impl/storage/interface.py` must answer to queries in pages, and to lists."""
+"""What every implementation of `impl/storage/store.py` must answer to queries in pages, and to lists."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -65,7 +65,7 @@ def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
             Unshipped(WHOLE.updated_at_ms, path, slot(path), reg.head.size_bytes) for path, reg in waiting if reg.head
         ],
         "unfinalized": [(path, reg.archived) for path, reg in rows if reg.archived and not reg.is_finalized],
-        "set aside": [(path, register.quarantined) for path, register in rows if register.quarantined],
+        "quarantined": [(path, register.quarantined) for path, register in rows if register.quarantined],
     }
 
 
@@ -113,7 +113,7 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
     for name, query in (
         ("fresh deletions", store.queries.fresh_deletions),
         ("unfinalized", store.queries.unfinalized),
-        ("set aside", store.queries.quarantined),
+        ("quarantined", store.queries.quarantined),
     ):
         last = ""
         while page := await query(last, limit):
@@ -144,18 +144,18 @@ def test_the_pages_of_each_query_have_what_it_is_about_once_and_in_order(
 ) -> None:
     registers = {path: KINDS[kind] for path, kind in kinds.items()}
 
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         await fill(store, registers)
         wanted = expected(registers)
         assert await paged(store, limit) == wanted
         backlog = store.registers.backlog
-        assert (backlog.registers, backlog.quarantined) == (len(wanted["unshipped"]), len(wanted["set aside"]))
+        assert (backlog.registers, backlog.quarantined) == (len(wanted["unshipped"]), len(wanted["quarantined"]))
         assert set(store.registers.digests.all()) == {
             slot(path) for path, register in registers.items() if register.accepted
         }
 
     with scratch() as directory:
-        play(engine, directory, story)
+        play(engine, directory, scenario)
 
 
 def deleting(path: str, round: int) -> Decide:

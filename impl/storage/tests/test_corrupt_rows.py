@@ -29,7 +29,7 @@ COLUMNS = (
 )
 
 
-def rot(directory: Path, change: str, path: str = "corrupt") -> None:
+def corrupt_row(directory: Path, change: str, path: str = "corrupt") -> None:
     connection = apsw.Connection(str(directory / "registers.db"))
     connection.execute(f"UPDATE registers SET {change} WHERE path = ?", (path,))
     connection.close()
@@ -69,7 +69,7 @@ def test_a_bit_that_flips_anywhere_in_a_row_is_noticed(data: st.DataObject) -> N
 
 
 @given(st.integers(0, 9), st.integers(1, 12), st.integers(1, 2000))
-def test_a_page_of_a_list_never_leaves_out_a_row_that_has_rotted(corrupt: int, limit: int, bytes_max: int) -> None:
+def test_a_page_of_a_list_never_leaves_out_a_row_that_is_corrupt(corrupt: int, limit: int, bytes_max: int) -> None:
     paths = [f"path {number}" for number in range(10)]
     connection = database.open_database(Path(":memory:"))
     for path in paths:
@@ -88,9 +88,9 @@ def column_type(connection: apsw.Connection, column: str) -> str:
 
 
 def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         await kept(tmp_path)
-        rot(tmp_path, "head = x'c1'")
+        corrupt_row(tmp_path, "head = x'c1'")
         lost: list[str] = []
         async with opened(tmp_path) as store:
             with pytest.raises(RegisterLost):
@@ -98,14 +98,14 @@ def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: P
             store.registers.report_lost(lost.append)
             assert lost == ["corrupt"]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("is_recovered", [False, True])
-def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_rotten(tmp_path: Path, is_recovered: bool) -> None:
-    async def story() -> None:
+def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_corrupt(tmp_path: Path, is_recovered: bool) -> None:
+    async def scenario() -> None:
         await kept(tmp_path)
-        rot(tmp_path, "head = x'c1'")
+        corrupt_row(tmp_path, "head = x'c1'")
         ended: list[Any] = []
         async with opened(tmp_path) as store:
             recover = recovering(10_000_000) if is_recovered else None
@@ -113,16 +113,16 @@ def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_rotten(tmp_path: 
             await store.registers.await_steps()
             assert [isinstance(each, RegisterLost) for each in ended] == [not is_recovered]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("change", ["body = x'00'", "head = x'c1'", "accepted_round = 3", "promised_node = x'ff'"])
 def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_recovered(
     tmp_path: Path, change: str
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         await kept(tmp_path)
-        rot(tmp_path, change)
+        corrupt_row(tmp_path, change)
         lost: list[str] = []
         async with opened(tmp_path) as store:
             store.registers.report_lost(lost.append)
@@ -148,49 +148,49 @@ def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_r
         async with opened(tmp_path) as store:
             assert (await store.registers.read("corrupt")).head == head(8, b"another body")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_row_that_rots_under_a_register_in_memory_is_written_anew(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_a_row_that_is_corrupted_under_a_register_in_memory_is_rewritten(tmp_path: Path) -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             written = (await store.registers.apply("corrupt", 0, accepting("corrupt", 7, b"a body"))).register
-            rot(tmp_path, "body = x'00'")
+            corrupt_row(tmp_path, "body = x'00'")
             assert len((await store.queries.check_page("", 10)).corrupt) == 1
-            while (await store.queries.check_page("", 10)).corrupt:  # noqa: ASYNC110 -- each look asks for the repair
+            while (await store.queries.check_page("", 10)).corrupt:  # noqa: ASYNC110 -- each pass asks for the repair
                 await asyncio.sleep(0.01)
             assert await store.registers.read("corrupt") == written
         async with opened(tmp_path) as store:
             assert await store.registers.read("corrupt") == written
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> None:
+def test_a_disk_on_which_a_path_is_corrupt_is_out_of_service(tmp_path: Path) -> None:
     """Nobody knows which path it was, and of that one there seems to be nothing here."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         await kept(tmp_path)
-        rot(tmp_path, "path = 'rottem'")
+        corrupt_row(tmp_path, "path = 'rottem'")
         async with opened(tmp_path) as store:
             assert len((await store.queries.check_page("", 10)).corrupt) == 1
             assert store.disks.failed.is_set()
             with pytest.raises(AmberioError, match="empty disk"):
                 await store.registers.read("corrupt")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_rotten_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_a_corrupt_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("corrupt", 0, preparing("corrupt", 7))
-        rot(tmp_path, "path_checksum = x'00'")
+        corrupt_row(tmp_path, "path_checksum = x'00'")
         async with opened(tmp_path) as store:
             assert [row.is_path_right for row in (await store.queries.check_page("", 10)).corrupt] == [True]
             assert not store.disks.failed.is_set()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def explode(*_: Any) -> Any:
@@ -198,7 +198,7 @@ def explode(*_: Any) -> Any:
 
 
 def test_a_caller_is_answered_whatever_goes_wrong_and_so_are_those_behind_it(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path, Remembering()) as store:
             with pytest.raises(AmberioError, match="ZeroDivisionError"):
                 await store.registers.apply("a", 0, explode)
@@ -209,7 +209,7 @@ def test_a_caller_is_answered_whatever_goes_wrong_and_so_are_those_behind_it(tmp
             assert not store.disks.failed.is_set(), "the disk is well"
             assert (await store.registers.apply("a", 0, accepting("a", 3))).taken
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_failing_reader_does_not_block_others(tmp_path: Path) -> None:
@@ -217,8 +217,8 @@ def test_a_failing_reader_does_not_block_others(tmp_path: Path) -> None:
         store.registers.read_then("cold", first)
         return await store.registers.read("cold")
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             assert await asyncio.wait_for(read_after(store, explode), 20) == Register()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

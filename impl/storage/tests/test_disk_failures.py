@@ -35,12 +35,12 @@ from impl.tests.waiting import until
 BODY = bytes(20_000)
 
 
-async def fill(store: Store, at_once: int, most: int) -> tuple[dict[str, Register], list[str]]:
+async def fill(store: Store, concurrency: int, most: int) -> tuple[dict[str, Register], list[str]]:
     """Write new paths, some at a time, until the disk is full: what was acknowledged, and what was refused."""
     kept: dict[str, Register] = {}
     refused: list[str] = []
-    for first in range(0, most, at_once):
-        paths = [f"p{number}" for number in range(first, first + at_once)]
+    for first in range(0, most, concurrency):
+        paths = [f"p{number}" for number in range(first, first + concurrency)]
         responses = await asyncio.gather(
             *(store.registers.apply(path, 1, accepting(path, 1, BODY)) for path in paths), return_exceptions=True
         )
@@ -56,11 +56,11 @@ async def fill(store: Store, at_once: int, most: int) -> tuple[dict[str, Registe
 
 
 def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             limit_pages(only_disk(store), 200)
-            kept, refused = await fill(store, at_once=8, most=400)
+            kept, refused = await fill(store, concurrency=8, most=400)
             assert kept and refused
             for path in refused:
                 assert await store.registers.read(path) == UNPROMISED
@@ -74,11 +74,11 @@ def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Pa
             assert {path: await store.registers.read(path) for path in kept} == kept
             assert [path for path, _ in (await store.queries.scan("", None, 1000)).registers] == sorted(kept)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.registers.apply("a", 1, accepting("a", 1))
             limit_pages(only_disk(store), 2)
@@ -96,11 +96,11 @@ def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> Non
         async with opened(tmp_path) as store:
             assert await store.registers.read("a") == after.register
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable_state(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("a", 1, accepting("a", 1))
             limit_pages(only_disk(store), 2)
@@ -118,11 +118,11 @@ def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable
             assert [type(response) for response in responses] == [DiskFull, DiskFull, Committed]
             assert isinstance(responses[2], Committed) and responses[2].found.generation == 1
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_rounds_are_not_dealt_out_on_a_full_disk(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_rounds_are_not_reserved_on_a_full_disk(tmp_path: Path) -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.records.reserve_rounds(10)
             await fill_to_the_brim(store)
@@ -133,15 +133,15 @@ def test_rounds_are_not_dealt_out_on_a_full_disk(tmp_path: Path) -> None:
 
     async def fill_to_the_brim(store: Store) -> None:
         limit_pages(only_disk(store), 20)
-        await fill(store, at_once=1, most=100)
+        await fill(store, concurrency=1, most=100)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 class FailingFile(apsw.VFSFile):
     """A file whose fsync fails while `FailingFile.broken` is set, and that knows what a power cut would take.
 
-    While `database_full` is set, there is room in the log only.
+    While `database_full` is set, there is space in the log only.
     """
 
     broken = False
@@ -154,7 +154,7 @@ class FailingFile(apsw.VFSFile):
 
     def xWrite(self, data: bytes, offset: int) -> None:
         if FailingFile.database_full and not self._name.endswith("-wal"):
-            raise apsw.FullError("no room in the database, as the test wants it")
+            raise apsw.FullError("no space in the database, as the test wants it")
         FailingFile.unsynced.add(self._name)
         super().xWrite(data, offset)
 
@@ -189,7 +189,7 @@ def failing_disk() -> Iterator[type[FailingFile]]:
 def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
     tmp_path: Path, failing_disk: type[FailingFile]
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.registers.apply("a", 1, accepting("a", 1))
             failing_disk.broken = True
@@ -209,7 +209,7 @@ def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
             assert (await store.registers.read("a")).generation in (1, 2)
             assert (await store.registers.read("b")) == UNPROMISED and first.taken
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
@@ -218,7 +218,7 @@ def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
     """A disk that fills up between the two: nobody may be told that the step was lost."""
     monkeypatch.setattr(database, "WAL_PAGES_MAX", 1)
 
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             failing_disk.database_full = True
@@ -230,13 +230,13 @@ def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
         async with opened(tmp_path) as store:
             assert (await store.registers.read("a")).generation == 4
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_power_cut_right_after_the_acknowledgement_would_take_nothing(
     tmp_path: Path, failing_disk: type[FailingFile]
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             failing_disk.unsynced.clear()
             left: list[set[str]] = []
@@ -250,7 +250,7 @@ def test_a_power_cut_right_after_the_acknowledgement_would_take_nothing(
             await store.records.reserve_rounds(5)
             assert not failing_disk.unsynced
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_damaged_table_of_events_is_refused_at_the_start(tmp_path: Path) -> None:
@@ -280,37 +280,37 @@ def _mount(directory: Path, options: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.gate
-def test_a_file_system_without_room_is_a_full_disk_too(small_disk: Path) -> None:
-    async def story() -> None:
+def test_a_file_system_without_space_is_a_full_disk_too(small_disk: Path) -> None:
+    async def scenario() -> None:
         async with opened(small_disk) as store:
-            kept, refused = await fill(store, at_once=4, most=200)
+            kept, refused = await fill(store, concurrency=4, most=200)
             _mount(small_disk, "remount,size=16m")
             again = await store.registers.apply(refused[0], 1, accepting(refused[0], 1))
             assert again.taken and not store.disks.failed.is_set()
         async with opened(small_disk) as store:
             assert {path: await store.registers.read(path) for path in kept} == kept
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.gate
 def test_a_full_disk_takes_what_a_retry_needs(small_disk: Path) -> None:
     """Another coordinator finds the head with the write id by a promise, and has it accepted again as it is."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         reserve = Reserve(small_disk)
-        assert not reserve.is_full()  # asked regularly by a node, which keeps the log short where there is little room
+        assert not reserve.is_full()  # asked regularly by a node, which keeps the log short where there is little space
         async with opened(small_disk, reserve=reserve) as store:
-            kept, _ = await fill(store, at_once=1, most=200)
+            kept, _ = await fill(store, concurrency=1, most=200)
             for path, register in kept.items():
                 await store.registers.apply(path, 1, preparing(path, 8))
                 again = partial(on_accept, request=Accept(path, Ballot(8, "n1"), register.head, NO_BALLOT))
                 assert (await store.registers.apply(path, 1, again)).register.head == register.head
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_the_check_of_free_space_skips_a_data_directory_that_is_gone(tmp_path: Path) -> None:
     there = Reserve(tmp_path)
-    asyncio.run(FreeSpace({1: Reserve(tmp_path / "gone"), 2: there}).look())
+    asyncio.run(FreeSpace({1: Reserve(tmp_path / "gone"), 2: there}).measure())
     assert there.free_bytes > 0

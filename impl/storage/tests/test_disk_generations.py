@@ -1,4 +1,4 @@
-"""A disk knows which life its node is in, what was lost with the one before, and the lives of the others."""
+"""A disk records its node's disk generation, the slots lost with the one before, and its watermark."""
 
 from pathlib import Path
 
@@ -11,7 +11,9 @@ from impl.storage.tests.rig import store_on
 from impl.storage.watermarks import WATERMARKS_PER_DISK
 
 
-def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_restarts(tmp_path: Path) -> None:
+def test_an_empty_disk_is_uninitialised_and_a_disk_generation_that_it_was_given_outlives_restarts(
+    tmp_path: Path,
+) -> None:
     store = store_on(Sqlite(tmp_path / "registers.db"), 0)
     assert (
         not store.records.is_initialised
@@ -28,7 +30,9 @@ def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_re
 
 
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, 4)), min_size=1, max_size=5))
-def test_no_start_of_a_later_life_has_the_number_of_an_earlier_one(disk_generations: list[tuple[int, int]]) -> None:
+def test_no_start_of_a_later_disk_generation_has_the_number_of_an_earlier_one(
+    disk_generations: list[tuple[int, int]],
+) -> None:
     numbers: list[int] = []
     disk_generation = 0
     for gap, starts in disk_generations:
@@ -41,7 +45,9 @@ def test_no_start_of_a_later_life_has_the_number_of_an_earlier_one(disk_generati
     assert next_incarnation(0, 0) == next_incarnation(0, 1) == 1
 
 
-def test_an_empty_disk_begins_a_later_life_with_a_mark_above_those_of_earlier_ones(tmp_path: Path) -> None:
+def test_an_empty_disk_begins_a_later_disk_generation_with_a_watermark_above_those_of_earlier_ones(
+    tmp_path: Path,
+) -> None:
     store = store_on(Sqlite(tmp_path / "registers.db"), 0)
     store.records.initialise(3, ())
     assert store.watermarks.own == {1: 2 * WATERMARKS_PER_DISK}

@@ -72,7 +72,7 @@ def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_whic
     whole.kill()
 
 
-def test_a_disk_that_replaces_another_begins_a_life_without_its_slots_and_the_other_disks_keep_theirs(
+def test_a_disk_that_replaces_another_begins_a_disk_generation_without_its_slots_and_the_other_disks_keep_theirs(
     of_two: list[ConfiguredDisk], tmp_path: Path
 ) -> None:
     a, b = of_two
@@ -107,7 +107,7 @@ def test_a_disk_that_replaces_another_begins_a_life_without_its_slots_and_the_ot
     assert "was replaced by another disk" in refused([ConfiguredDisk(old, 1.0), b])
 
 
-def test_a_new_life_does_not_raise_the_mark_of_a_disk_with_data_which_would_hide_that_it_is_an_old_copy(
+def test_a_new_disk_generation_does_not_raise_the_watermark_of_a_disk_with_data_which_would_hide_a_rollback(
     of_two: list[ConfiguredDisk], tmp_path: Path
 ) -> None:
     kept, replaced = of_two
@@ -130,7 +130,7 @@ def test_a_new_life_does_not_raise_the_mark_of_a_disk_with_data_which_would_hide
 def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or_is_completed_at_the_next_start(
     of_two: list[ConfiguredDisk], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, replaced: int, is_lost_again: bool
 ) -> None:
-    """So a crash costs one life number at most. Disks are identified by their numbers, an empty one too."""
+    """So a crash costs one disk generation at most. Disks are identified by their numbers, an empty one too."""
     of_two[replaced].path.rename(tmp_path / "old")
     again = Opened(of_two)
     lost = {slot for slot in range(SLOTS) if again.node.records.is_lost(slot)}
@@ -170,11 +170,11 @@ def test_the_list_of_disks_is_that_of_the_first_start(of_two: list[ConfiguredDis
 
 
 def test_a_node_with_one_disk_is_not_given_a_second_one(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with Opened(places(tmp_path, "a")) as node:
             await write(node, "p")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert "n1 is given 2 disks but was initialised with 1" in refused(places(tmp_path, "a", "b"))
     # as the version before this one left it: nothing says that it is the only one, but there is data
     connection = open_database(tmp_path / "a" / "registers.db")

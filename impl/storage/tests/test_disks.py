@@ -30,7 +30,7 @@ def by_disk(node: Store) -> dict[int, list[str]]:
 
 @settings(max_examples=20, deadline=None)
 @given(st.lists(st.sampled_from((0.5, 1.0, 2.0, 4.0)), min_size=1, max_size=6), st.sampled_from(("n1", "n2")))
-def test_slots_are_dealt_by_weight_and_a_further_disk_takes_slots_but_moves_none_between_others(
+def test_slots_are_placed_by_weight_and_a_further_disk_takes_slots_but_moves_none_between_others(
     weights: list[float], node: str
 ) -> None:
     numbered = dict(enumerate(weights, start=1))
@@ -44,7 +44,7 @@ def test_slots_are_dealt_by_weight_and_a_further_disk_takes_slots_but_moves_none
 
 
 def test_registers_and_parts_lie_on_the_disk_of_their_slot_wherever_it_is_mounted(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with Opened(places(tmp_path, "a", "b")) as node:
             for path in PATHS:
                 await write(node, path)
@@ -58,7 +58,7 @@ def test_registers_and_parts_lie_on_the_disk_of_their_slot_wherever_it_is_mounte
             assert [(await node.registers.read(path)).generation for path in PATHS] == [1] * len(PATHS)
             assert {directory.name for directory in again.directories} == {"a", "c"}
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 # -- lists and pages
@@ -79,7 +79,7 @@ def shorten_scans(view: View, bytes_max: int) -> None:
 def test_pages_over_several_disks_are_those_of_one(
     tmp_path_factory: pytest.TempPathFactory, paths: list[str], limit: int, prefix: str, bytes_max: int
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         directory = tmp_path_factory.mktemp("pages")
         opened = Opened(places(directory, "a", "b", "c"))
         async with opened as node:
@@ -109,29 +109,29 @@ def test_pages_over_several_disks_are_those_of_one(
             assert accepted == sorted(path for path in paths if slot_of(path, SLOTS) in slots)
             assert set(node.registers.digests.all()) == {slot_of(path, SLOTS) for path in paths}
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 # -- numbers of the node
 
 
 def test_a_disk_that_outlives_the_loss_of_another_still_completes_the_last_trace(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with Opened(places(tmp_path, "a", "b"), Remembering()) as node:
             for path in PATHS[:20]:
                 await write(node, path)
         again = Opened(places(tmp_path, "a", "b"))
-        again.node.records.initialise(2, ())  # a new life, whose incarnations do not follow on from the last
+        again.node.records.initialise(2, ())  # a new disk generation, whose incarnations do not follow on from the last
         assert sum(len(events) for _, events in again.node.records.events_left()) == 20
         again.kill()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_incarnation_or_a_round_is_never_used_again_though_a_crash_came_between_two_disks(tmp_path: Path) -> None:
     configured = places(tmp_path, "a", "b")
 
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         running = Opened(configured, tracer)
         async with running as node:
@@ -155,10 +155,10 @@ def test_an_incarnation_or_a_round_is_never_used_again_though_a_crash_came_betwe
         async with Opened(configured) as node:
             assert node.records.incarnation == 4 and await node.records.reserve_rounds(1) == 5001
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_rounds_are_dealt_out_while_one_disk_is_full_and_not_when_all_are(tmp_path: Path) -> None:
+def test_rounds_are_reserved_while_one_disk_is_full_and_not_when_all_are(tmp_path: Path) -> None:
     configured = places(tmp_path, "a", "b")
 
     def fill(disk: DataDisk) -> None:
@@ -167,7 +167,7 @@ def test_rounds_are_dealt_out_while_one_disk_is_full_and_not_when_all_are(tmp_pa
 
         disk.commit = refuse  # type: ignore[method-assign]
 
-    async def story() -> None:
+    async def scenario() -> None:
         full = Opened(configured)
         async with full as node:
             first = await node.records.reserve_rounds(10)
@@ -179,14 +179,14 @@ def test_rounds_are_dealt_out_while_one_disk_is_full_and_not_when_all_are(tmp_pa
         async with Opened(configured) as node:
             assert first + 10 == second and await node.records.reserve_rounds(1) >= second + 10
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 # -- a disk that fails
 
 
 def test_a_disk_that_fails_is_silent_and_the_others_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with Opened(places(tmp_path, "a", "b")) as node:
             for path in PATHS:
                 await write(node, path)
@@ -223,11 +223,11 @@ def test_a_disk_that_fails_is_silent_and_the_others_go_on(tmp_path: Path, monkey
                 assert (await node.registers.read(path)).generation == 2
             assert [(await node.registers.read(path)).generation for path in paths[2]] == [1] * len(paths[2])
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_full_disk_refuses_the_writes_of_its_slots_only(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with Opened(places(tmp_path, "a", "b")) as node:
             paths = by_disk(node)
             limit_pages(node.disks.by_number[1], 2)
@@ -242,4 +242,4 @@ def test_a_full_disk_refuses_the_writes_of_its_slots_only(tmp_path: Path) -> Non
             assert len((await node.queries.scan("", None, 1000)).registers) == len(PATHS)
             assert not node.disks.failed.is_set()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -53,26 +53,26 @@ def test_each_key_has_a_harmless_name_of_its_own(key: str, other: str) -> None:
 
 
 def test_a_register_is_soon_a_file_with_its_name_a_line_of_json_and_its_body(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with asyncio.timeout(WAIT_S), opened(tmp_path, engine=files(tmp_path)) as store:
             await store.registers.apply(CAT, 1, accepting(CAT, 3, b"meow\nmeow"))
             while not record(tmp_path).exists():  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     _, fields, body = record(tmp_path).read_bytes().split(b"\n", 2)
     assert json.loads(fields)["register"]["accepted"] == {"round": 3, "node": "n1"}
     assert json.loads(fields)["register"]["head"]["etag"] == "etag3" and body == b"meow\nmeow"
 
 
 def test_the_journal_of_a_node_that_writes_only_counters_stays_short(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path, engine=files(tmp_path)) as store:
             for number in range(PENDING_MAX + 5):
                 await store.records.set_counter("place", number)
             assert len(RealDisk().names(tmp_path / "files/journal")) < PENDING_MAX
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_nothing_is_left_of_a_register_that_is_gone(tmp_path: Path) -> None:
@@ -84,7 +84,7 @@ def test_nothing_is_left_of_a_register_that_is_gone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("harm", ["edited", "removed", "put back", "unreadable"])
-def test_a_file_that_changes_under_a_running_engine_is_a_rotten_row(tmp_path: Path, harm: str) -> None:
+def test_a_file_that_changes_under_a_running_engine_is_a_corrupt_row(tmp_path: Path, harm: str) -> None:
     engine, file = files(tmp_path, disk := BadSectors()), record(tmp_path)
     contents = []
     for round in (1, 2):
@@ -131,8 +131,8 @@ HARMS: dict[str, Callable[[Path, bytes], object]] = {
     "a register is copied": lambda directory, old: shutil.copy(record(directory), record(directory, "registers/dog")),
     "the checkpoint is removed": lambda directory, old: (directory / "files/checkpoint").unlink(),
     "a commit is removed": lambda directory, old: min((directory / "files/journal").iterdir()).unlink(),
-    "a commit has rotted": lambda directory, old: max((directory / "files/journal").iterdir()).write_bytes(old),
-    "the node has rotted": lambda directory, old: record(directory, "node").write_bytes(old),
+    "a commit is corrupt": lambda directory, old: max((directory / "files/journal").iterdir()).write_bytes(old),
+    "the node is corrupt": lambda directory, old: record(directory, "node").write_bytes(old),
 }
 
 
@@ -151,7 +151,7 @@ def test_a_start_refuses_a_directory_in_which_a_promise_may_be_missing(tmp_path:
             files(tmp_path)
 
 
-def test_a_directory_that_is_set_aside_twice_is_kept_twice(tmp_path: Path) -> None:
+def test_a_directory_that_is_quarantined_twice_is_kept_twice(tmp_path: Path) -> None:
     for _ in range(2):
         engine = files(tmp_path)
         assert not engine.state().numbers

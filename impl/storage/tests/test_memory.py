@@ -37,7 +37,7 @@ def test_a_budget_that_is_used_up_refuses_writes_and_takes_deletes(tmp_path: Pat
     reserve = Reserve(tmp_path, lambda _: budget)
     reserve.keep()
 
-    async def story() -> None:
+    async def scenario() -> None:
         engine = open_engine("memory", tmp_path, EngineOptions(RealDisk(), budget))
         async with opened(tmp_path, engine=engine, reserve=reserve) as store:
             for body in (bytes(60_000), b""):
@@ -48,13 +48,13 @@ def test_a_budget_that_is_used_up_refuses_writes_and_takes_deletes(tmp_path: Pat
                 await store.registers.apply(path, 1, deleting(path, 2))
             await store.registers.apply("more", 1, accepting("more", 1, bytes(60_000)))
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_parts_take_their_share_of_the_budget_until_they_are_discarded(tmp_path: Path) -> None:
     budget, first, second = MemoryQuota(150_000), b"1" * 100_000, b"2" * 100_000
 
-    async def story() -> None:
+    async def scenario() -> None:
         parts = PartStore(DiskLayout(tmp_path), MemoryDisk(budget))
         await parts.put(1, sha256([first]), [first])
         with pytest.raises(DiskFull):
@@ -64,5 +64,5 @@ def test_parts_take_their_share_of_the_budget_until_they_are_discarded(tmp_path:
         assert await parts.discard(1, sha256([first]))
         await parts.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert budget.free_bytes() == budget.total_bytes() and not any(tmp_path.iterdir())

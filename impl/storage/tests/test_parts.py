@@ -35,7 +35,7 @@ def file_of(directory: Path) -> Path:
 def test_a_part_comes_back_as_it_was_in_whatever_chunks_it_came(
     tmp_path_factory: pytest.TempPathFactory, chunks: Sequence[bytes]
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         parts = parts_of(tmp_path_factory.getbasetemp() / "parts")
         digest = hashlib.sha256(b"".join(chunks)).hexdigest()
         await parts.put(SLOT, digest, chunks)
@@ -43,27 +43,29 @@ def test_a_part_comes_back_as_it_was_in_whatever_chunks_it_came(
         assert await parts.put(SLOT, digest, chunks), "storing it again finds it there"
         await parts.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_bytes_without_their_digest_are_refused_and_not_stored(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         parts = parts_of(tmp_path)
         with pytest.raises(DigestMismatch):
             await parts.put(SLOT, DIGEST, [PART[:-1]])
         with pytest.raises(NeverWritten):
             await parts.get(SLOT, DIGEST)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert not [file for file in tmp_path.rglob("*") if file.is_file()]
 
 
-@pytest.mark.parametrize("rot", ["a bit flipped", "cut short", "longer"])
-def test_a_rotten_part_is_never_served_and_moved_aside_and_can_be_written_anew(tmp_path: Path, rot: str) -> None:
-    async def story() -> None:
+@pytest.mark.parametrize("damage", ["a bit flipped", "cut short", "longer"])
+def test_a_corrupt_part_is_never_served_and_quarantined_and_can_be_rewritten(tmp_path: Path, damage: str) -> None:
+    async def scenario() -> None:
         parts = parts_of(tmp_path)
         await parts.put(SLOT, DIGEST, [PART])
-        corrupt = {"a bit flipped": bytes([PART[0] ^ 1]) + PART[1:], "cut short": PART[:-1], "longer": PART + b"x"}[rot]
+        corrupt = {"a bit flipped": bytes([PART[0] ^ 1]) + PART[1:], "cut short": PART[:-1], "longer": PART + b"x"}[
+            damage
+        ]
         file_of(tmp_path).write_bytes(corrupt)
         with pytest.raises(ChecksumMismatch):
             await parts.get(SLOT, DIGEST)
@@ -75,22 +77,22 @@ def test_a_rotten_part_is_never_served_and_moved_aside_and_can_be_written_anew(t
         counted = {family.name: family.samples[0].value for family in parts.collect()}
         assert counted["amberio_parts_corrupt"] == 1
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_storing_a_part_over_a_rotten_one_heals_it(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_storing_a_part_over_a_corrupt_one_heals_it(tmp_path: Path) -> None:
+    async def scenario() -> None:
         parts = parts_of(tmp_path)
         await parts.put(SLOT, DIGEST, [PART])
         file_of(tmp_path).write_bytes(b"y" * len(PART))
         assert not await parts.put(SLOT, DIGEST, [PART]), "it was not there, only its name was"
         assert await parts.get(SLOT, DIGEST) == PART
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_storing_a_part_over_one_that_cannot_be_read_heals_it(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         disk = BadSectors()
         parts = PartStore(DiskLayout(tmp_path), disk)
         await parts.put(SLOT, DIGEST, [PART])
@@ -100,11 +102,11 @@ def test_storing_a_part_over_one_that_cannot_be_read_heals_it(tmp_path: Path) ->
         assert not await parts.put(SLOT, DIGEST, [PART]), "nobody knows whether it was whole"
         assert await parts.get(SLOT, DIGEST) == PART
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_write_that_was_torn_by_a_power_cut_is_no_part(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         parts = parts_of(tmp_path)
         file_of(tmp_path).parent.mkdir(parents=True)
         file_of(tmp_path).with_name(f"{DIGEST}.0123abcd.tmp").write_bytes(PART[:100])
@@ -113,7 +115,7 @@ def test_a_write_that_was_torn_by_a_power_cut_is_no_part(tmp_path: Path) -> None
         assert not await parts.put(SLOT, DIGEST, [PART])
         assert await parts.get(SLOT, DIGEST) == PART
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 class BrokenDisk(RealDisk):
@@ -128,23 +130,23 @@ class BrokenDisk(RealDisk):
 
 @pytest.mark.parametrize(("number", "error"), [(28, DiskFull), (122, DiskFull), (5, InternalError)])
 def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, number: int, error: type[Exception]) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         parts = PartStore(DiskLayout(tmp_path), BrokenDisk(number))
         with pytest.raises(error):
             await parts.put(SLOT, DIGEST, [PART])
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_part_that_is_here_needs_no_room(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_a_part_that_is_here_needs_no_space(tmp_path: Path) -> None:
+    async def scenario() -> None:
         await parts_of(tmp_path).put(SLOT, DIGEST, [PART])
         parts = PartStore(DiskLayout(tmp_path), RealDisk(), has_free_space=lambda _: False)
         assert await parts.put(SLOT, DIGEST, [PART]), "a retry on a disk that has filled up since"
         with pytest.raises(DiskFull):
             await parts.put(SLOT + 1, DIGEST, [PART])
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_part_is_durable_before_it_has_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -182,7 +184,7 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
     rest = b"" if is_cut_off else bytes([LONG[damaged] ^ 1]) + LONG[damaged + 1 :]
     is_hit = damaged < covering(span).stop if is_cut_off else damaged in covering(span)
 
-    async def story() -> None:
+    async def scenario() -> None:
         parts = parts_of(directory)
         await parts.put(SLOT, digest, [LONG])
         await parts.get(SLOT, digest)
@@ -190,4 +192,4 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
         assert await parts.get_span(SLOT, digest, span) == (None if is_hit else LONG[span.start : span.stop])
         await parts.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -23,7 +23,7 @@ from impl.tests.waiting import until
 
 
 def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.registers.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
@@ -40,11 +40,11 @@ def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
             # a read of nothing may be answered with nothing, or with what is durable by then
             assert await cold_read in (UNPROMISED, (await cold).register)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path, cache_bytes=0) as store:
             for path in ("a", "b"):  # the cache keeps one entry at least: b's
                 await store.registers.apply(path, 1, accepting(path, 1))
@@ -57,13 +57,13 @@ def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:
                 assert store.registers.cached("a") is None and not read.done() and not step.done()
             assert await read == (await step).register
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) -> None:
     """A kill after the commit leaves the step in the database, and takes what is not in the trace by then."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             with disk_stalled(tmp_path):
@@ -72,11 +72,11 @@ def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) ->
                 assert tracer.touched == [("a", UNPROMISED)] and not tracer.durable
             assert (await step).taken
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_steps_that_wait_together_are_committed_together_and_published_in_order(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer) as store:
             order: list[int] = []
@@ -98,13 +98,13 @@ def test_steps_that_wait_together_are_committed_together_and_published_in_order(
             assert numbers == list(range(1, 301)) and sorted(order) == list(range(300))
             assert store.registers.queued == (0, 0)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commits, "QUEUE_JOBS_MAX", 3)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
@@ -118,20 +118,20 @@ def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch:
             await asyncio.gather(*waiting)
             assert (await store.registers.apply("a", 1, accepting("a", 9))).taken
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_look_at_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) -> None:
-    """What comes of the look may be an event, and it must fit those before it."""
+def test_an_inspection_of_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) -> None:
+    """What comes of the inspection may be an event, and it must fit those before it."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         tracer = Remembering()
         async with opened(tmp_path, tracer, cache_bytes=0) as store:
             with disk_stalled(tmp_path):
                 steps = [asyncio.ensure_future(store.registers.apply("a", 1, preparing("a", 1 + n))) for n in range(5)]
                 await until(lambda: store.registers.queued[0] == 5)
                 await store.registers.read("b")  # now "a" is not in memory any more
-                looks = [
+                inspections = [
                     asyncio.ensure_future(
                         store.registers.inspect("a", lambda register: (register.promised.round, len(tracer.durable)))
                     )
@@ -139,10 +139,10 @@ def test_a_look_at_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) 
                 ]
                 await asyncio.sleep(0)
             await asyncio.gather(*steps)
-            for promised, traced in await asyncio.gather(*looks):
+            for promised, traced in await asyncio.gather(*inspections):
                 assert promised == traced
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def _commits(store: Store) -> float:
@@ -151,7 +151,7 @@ def _commits(store: Store) -> float:
 
 
 def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(tmp_path: Path) -> None:
-    async def story() -> list[Committed | AmberioError]:
+    async def scenario() -> list[Committed | AmberioError]:
         done: list[Committed | AmberioError] = []
         gate = threading.Event()
         tracer = Remembering()
@@ -164,12 +164,12 @@ def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(t
         assert len(tracer.durable) == 1, "the trace ends after this"
         return done
 
-    (committed,) = asyncio.run(story())
+    (committed,) = asyncio.run(scenario())
     assert isinstance(committed, Committed) and committed.taken
 
 
 def test_a_closed_store_refuses_late_work_and_reports_no_failure_of_its_disk(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("a", 1, accepting("a", 1))
         late = (
@@ -181,18 +181,18 @@ def test_a_closed_store_refuses_late_work_and_reports_no_failure_of_its_disk(tmp
         assert [type(error) for error in errors] == [NotReady] * 3
         assert not only_disk(store).is_failed
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_events(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         tracer, is_decided = Remembering(), threading.Event()
 
         def refuse(*arguments: object) -> NoReturn:
             is_decided.wait(WAIT_S)
-            raise DiskFull("no room")
+            raise DiskFull("no space")
 
         monkeypatch.setattr("impl.storage.registers._raising", refuse)
         async with opened(tmp_path, tracer) as store:
@@ -208,4 +208,4 @@ def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_eve
             await step
         assert [number for number, _ in tracer.durable] == [1]
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -99,7 +99,7 @@ class StorageMachine(RuleBasedStateMachine):
 
     @rule(asked=st.lists(STEPS, min_size=1, max_size=8), stalls=st.booleans(), is_traced=st.booleans())
     def take_steps(self, asked: list[Step], stalls: bool, is_traced: bool) -> None:
-        assert not self.settle(self.play(asked, stalls))
+        assert not self.resolve(self.play(asked, stalls))
         self.check()
         if is_traced:  # what was published has its line, and the next commit may forget it
             self.traced = max((number for number, _ in self.tracer.durable), default=0)
@@ -125,11 +125,11 @@ class StorageMachine(RuleBasedStateMachine):
 
     # -- parts
 
-    @rule(key=keys, at_once=st.integers(1, 3))
-    def put_a_part(self, key: Part, at_once: int) -> None:
+    @rule(key=keys, concurrency=st.integers(1, 3))
+    def put_a_part(self, key: Part, concurrency: int) -> None:
         async def put() -> list[bool]:
             chunks = [PARTS[key][:7], PARTS[key][7:]]
-            return await asyncio.gather(*(self.parts.put(*key, chunks) for _ in range(at_once)))
+            return await asyncio.gather(*(self.parts.put(*key, chunks) for _ in range(concurrency)))
 
         async def put_other_bytes() -> bool:
             try:
@@ -148,20 +148,20 @@ class StorageMachine(RuleBasedStateMachine):
         whole = self.kept_parts.is_whole.get(key)
         assert self.part(key) == (PARTS[key] if whole else NeverWritten if whole is None else ChecksumMismatch)
         if not whole:
-            assert self.part(key) == NeverWritten, "what has rotted is moved aside"
+            assert self.part(key) == NeverWritten, "what is corrupt is quarantined"
             self.kept_parts.is_whole.pop(key, None)
 
     @precondition(lambda self: any(PARTS[key] for key in self.kept_parts.whole))
     @rule(data=st.data(), is_read=st.booleans())
-    def rot(self, data: st.DataObject, is_read: bool) -> None:
+    def corrupt(self, data: st.DataObject, is_read: bool) -> None:
         key = data.draw(st.sampled_from([key for key in self.kept_parts.whole if PARTS[key]]))
-        self.disk.rot(DiskLayout(self.directory).parts(key[0]) / key[1])
+        self.disk.corrupt(DiskLayout(self.directory).parts(key[0]) / key[1])
         self.kept_parts.is_whole[key] = False
         if is_read:
             self.get_a_part(key)
 
     @rule(seen=st.sets(keys), named=st.sets(keys), now_s=st.floats(0, 9))
-    def look_for_unused_parts(self, seen: set[Part], named: set[Part], now_s: float) -> None:
+    def scan_for_unused_parts(self, seen: set[Part], named: set[Part], now_s: float) -> None:
         wanted = self.kept_parts.seen(named - seen, seen, now_s)
         assert self.parts.uses.seen(named - seen, seen, now_s) == wanted
 
@@ -194,9 +194,9 @@ class StorageMachine(RuleBasedStateMachine):
 
     @rule(asked=st.lists(STEPS, min_size=1, max_size=8), more_pages=st.integers(0, 3), stalls=st.booleans())
     def fill_the_disk(self, asked: list[Step], more_pages: int, stalls: bool) -> None:
-        """A group that finds no room is not there, nor is what was decided on top of it; then there is room again."""
+        """A group that finds no space is not there, nor is what was decided on top of it; then there is space again."""
         self.runner.run(self.limit(more_pages))
-        refused = self.settle(self.play(asked, stalls))
+        refused = self.resolve(self.play(asked, stalls))
         self.runner.run(self.limit(1 << 20))
         assert all(isinstance(error, DiskFull) for error in refused)
         self.check()
@@ -212,14 +212,14 @@ class StorageMachine(RuleBasedStateMachine):
     def run_into_trouble(
         self, trouble: Trouble, asked: list[Step], after_writes: int, seed: int, key: Part | None, stalls: bool
     ) -> None:
-        self.disk.strike(trouble, after_writes, seed)
+        self.disk.inject(trouble, after_writes, seed)
         if key is not None:
             self.runner.run(self.parts.put(*key, [PARTS[key]]))
             if not self.disk.is_dead:
                 self.kept_parts.is_whole[key] = True
         before = dict(self.kept.registers)
         burst = self.play(asked, stalls)
-        refused = self.settle(burst)
+        refused = self.resolve(burst)
         assert all(isinstance(error, InternalError | DiskFailed) for error in refused)
         assert self.store.disks.failed.is_set() or not refused, "who cannot know what is durable stops"
         with suppress(InternalError):  # APSW passes on what its VFS said while SQLite copied the log back at last
@@ -275,9 +275,9 @@ class StorageMachine(RuleBasedStateMachine):
 
         return self.runner.run(run())
 
-    def settle(self, burst: Burst) -> list[AmberioError]:
+    def resolve(self, burst: Burst) -> list[AmberioError]:
         """What was refused; the rest is in the model from then on."""
-        return self.kept.settle(burst, self.disk.is_dead)
+        return self.kept.resolve(burst, self.disk.is_dead)
 
     def register(self, path: str) -> Register:
         """The published register; a database that cannot be read is no answer."""

@@ -256,15 +256,15 @@ class VolumeObjects:
 def _groups(runs: Iterable[BlockRun], extent_bytes: int) -> Iterator[list[BlockRun]]:
     """Cut runs into groups that each fill an extent, except the last."""
     group: list[BlockRun] = []
-    room = extent_bytes
+    left_bytes = extent_bytes
     for run in runs:
         start = run.start
         while start < run.end:
-            group.append(run.cut(start, start + room))
-            start, room = group[-1].end, room - group[-1].size_bytes
-            if not room:
+            group.append(run.cut(start, start + left_bytes))
+            start, left_bytes = group[-1].end, left_bytes - group[-1].size_bytes
+            if not left_bytes:
                 yield group
-                group, room = [], extent_bytes
+                group, left_bytes = [], extent_bytes
     if group:
         yield group
 

@@ -1,4 +1,4 @@
-"""Fencing, limits, space and races, one story each; and the defects that earlier block stores have had."""
+"""Fencing, limits, space and races, one scenario each; and the defects that earlier block stores have had."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,7 @@ from impl.services.volumes.log.objects import MIB, OBJECTS_START
 from impl.services.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 
-def story(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[], None]:
+def scenario(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[], None]:
     """Run a test with an open volume that is full of ones, all in its checkpoint."""
 
     async def run() -> None:
@@ -55,7 +55,7 @@ def stored_bytes(rig: Rig) -> int:
     return sum(len(value.body) for path, value in rig.registers.items() if path.startswith(OBJECTS_START))
 
 
-@story
+@scenario
 async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2))
     assert await rig.after_crash().read() == filled(1)
@@ -63,7 +63,7 @@ async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk:
     assert await rig.after_crash().read() == filled(2)
 
 
-@story
+@scenario
 async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: VolumeDevice) -> None:
     await rig.collector.collect()
     for path in [path for path in rig.registers if path.startswith(OBJECTS_START)]:
@@ -78,14 +78,14 @@ async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: VolumeDevic
         await Rig({CATALOG: rig.registers[CATALOG]}).read()
 
 
-@story
+@scenario
 async def test_a_partial_write_to_an_uncached_chunk_does_not_destroy_the_rest(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(SECTOR, filled(2, 1))
     await disk.writer.checkpoint()
     assert await rig.after_crash().read() == filled(1, 1) + filled(2, 1) + filled(1, 14)
 
 
-@story
+@scenario
 async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2), is_durable=True)
     await rig.operations.snapshot("v", "s")
@@ -94,13 +94,13 @@ async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(r
     assert await rig.read("v@s") == await rig.read("c") == filled(2)
 
 
-@story
+@scenario
 async def test_the_id_of_a_volume_does_not_change_at_a_restart_or_a_rollback(rig: Rig, disk: VolumeDevice) -> None:
     await rig.operations.snapshot("v", "s")
     assert (await rig.after_crash().operations.roll_back("v", "s")).id == disk.volume.id == disk.uid.hex()
 
 
-@story
+@scenario
 async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: Rig, disk: VolumeDevice) -> None:
     for qos, wanted_s in ((Qos(iops=10, burst_s=2), 1), (Qos(bytes_per_s=5 * SECTOR, burst_s=0), 6), (Qos(), 0)):
         await rig.operations.configure("v", qos=qos)
@@ -116,7 +116,7 @@ async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: R
     assert rig.clock.now_s < 20
 
 
-@story
+@scenario
 async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_not_land(
     rig: Rig, disk: VolumeDevice
 ) -> None:
@@ -131,7 +131,7 @@ async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_
     assert await rig.read() == filled(3)
 
 
-@story
+@scenario
 async def test_a_live_holder_keeps_its_volume_until_it_is_detached_and_then_reads_nothing(
     rig: Rig, disk: VolumeDevice
 ) -> None:
@@ -145,7 +145,7 @@ async def test_a_live_holder_keeps_its_volume_until_it_is_detached_and_then_read
         await disk.read(0, SIZE)
 
 
-@story
+@scenario
 async def test_a_reader_beside_the_writer_sees_every_flush(rig: Rig, disk: VolumeDevice) -> None:
     async with Rig(rig.registers, "n2").open("v@live") as reader:
         for behind in range(1, 3 * TINY.slots):
@@ -157,7 +157,7 @@ async def test_a_reader_beside_the_writer_sees_every_flush(rig: Rig, disk: Volum
             await reader.discard(0, SIZE)
 
 
-@story
+@scenario
 async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2))
     before_first(rig, ("put", ""), no_quorum)
@@ -167,7 +167,7 @@ async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: VolumeDevi
         assert await rig.read() == filled(1)
 
 
-@story
+@scenario
 async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_found(rig: Rig, disk: VolumeDevice) -> None:
     async def replace_all() -> None:
         await disk.write(0, filled(2))
@@ -181,7 +181,7 @@ async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_foun
     assert await rig.read("v@s") == filled(2)
 
 
-@story
+@scenario
 async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig: Rig, disk: VolumeDevice) -> None:
     async def snapshot_and_replace() -> None:
         await rig.operations.snapshot("v", "s")
@@ -193,13 +193,13 @@ async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig
     assert await rig.read("v@s") == filled(1)
 
 
-@story
+@scenario
 async def test_concurrent_modifications_lose_no_update(rig: Rig, disk: VolumeDevice) -> None:
     await asyncio.gather(*(disk.modify(0, SECTOR, lambda old: filled(old[0] + 1, 1)) for _ in range(10)))
     assert (await rig.after_crash().read())[0] == 11
 
 
-@story
+@scenario
 async def test_a_host_that_is_removed_is_shut_out_at_once_and_of_clones_too(rig: Rig, disk: VolumeDevice) -> None:
     await rig.operations.snapshot("v", "s")
     await rig.operations.configure("v", hosts=("chap:bob",))
@@ -212,7 +212,7 @@ async def test_a_host_that_is_removed_is_shut_out_at_once_and_of_clones_too(rig:
             await attempt
 
 
-@story
+@scenario
 async def test_bad_sizes_names_and_ranges_change_nothing(rig: Rig, disk: VolumeDevice) -> None:
     before, operations = dict(rig.registers), rig.operations
     for attempt in (operations.configure("v", size_bytes=SECTOR), operations.create("a/b", SIZE), disk.write(1, b"x")):
@@ -225,7 +225,7 @@ async def test_bad_sizes_names_and_ranges_change_nothing(rig: Rig, disk: VolumeD
 
 
 def test_discards_free_space_by_themselves_and_an_idle_volume_is_detached() -> None:
-    async def look(rig: Rig) -> None:
+    async def inspect(rig: Rig) -> None:
         await rig.gateway.maintain()
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
 
@@ -237,11 +237,11 @@ def test_discards_free_space_by_themselves_and_an_idle_volume_is_detached() -> N
             for start in range(0, 4 * MIB, MIB):
                 await disk.discard(start + 4096, start + MIB)
             await disk.discard(4 * MIB, disk.size_bytes)
-            await look(rig)
+            await inspect(rig)
             await rig.collector.collect()
             assert stored_bytes(rig) < 5 * 4096 and await disk.read(MIB, MIB + 8192) == b"x" * 4096 + bytes(4096)
         await rig.clock.sleep(LINGER_S)
-        await look(rig)
+        await inspect(rig)
         assert (await rig.catalog.read())["v"].holder is None
 
     asyncio.run(check())

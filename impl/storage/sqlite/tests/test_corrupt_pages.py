@@ -1,4 +1,4 @@
-"""Whatever byte of a database rots, and whatever page cannot be read, answers are right, or say what is lost."""
+"""Whatever page of a database is corrupt or unreadable, results are right, or report what is lost."""
 
 import asyncio
 import gc
@@ -85,7 +85,7 @@ def test_a_bit_that_flips_in_any_page_is_noticed_and_nothing_wrong_is_answered(
     file = tmp_path_factory.mktemp("flipped") / whole.name
     outcomes = set()
 
-    async def story() -> None:
+    async def scenario() -> None:
         try:
             async with opened(file.parent) as store:
                 lost = await count_lost(store, registers)
@@ -99,7 +99,7 @@ def test_a_bit_that_flips_in_any_page_is_noticed_and_nothing_wrong_is_answered(
     for page in range(whole.stat().st_size // pages.PAGE_BYTES):
         shutil.copy(whole, file)
         flip(file, page, offset, bit)
-        asyncio.run(story())
+        asyncio.run(scenario())
         for left in file.parent.iterdir():
             left.unlink()
     assert outcomes == {"none", "some", "all"}
@@ -119,8 +119,8 @@ def with_corrupt(kept: tuple[Path, dict[str, Register]], directory: Path, name: 
     return file
 
 
-def test_a_write_into_a_rotten_page_is_durable(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
-    async def story() -> None:
+def test_a_write_into_a_corrupt_page_is_durable(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             written = (await store.registers.apply("new", 0, accepting("new", 3))).register
         async with opened(tmp_path) as store:
@@ -128,10 +128,10 @@ def test_a_write_into_a_rotten_page_is_durable(kept: tuple[Path, dict[str, Regis
             assert await count_lost(store, {**kept[1], "new": written}) == 0
 
     with_corrupt(kept, tmp_path, "objects")
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_page_that_is_just_being_written_has_not_rotted(
+def test_a_page_that_is_just_being_written_is_not_corrupt(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The scrub reads beside the writer, and may find half of a page that is copied back from the log."""
@@ -139,21 +139,21 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     # only the scrub may see the torn page: SQLite's own readers, such as the count at the start, get it from the log
     (tmp_path / "torn").mkdir()
     torn, check_file = with_corrupt(kept, tmp_path / "torn", "registers"), pages.check_file
-    looks: list[bool] = []
+    inspections: list[bool] = []
 
     def beside_a_writer(file: Path, *asked: Any) -> pages.PageCheck:
         is_torn = not threading.current_thread().name.startswith("registers-writer")
         found = check_file(torn if is_torn else file, *asked)
-        looks.append(found[1])
+        inspections.append(found[1])
         return found
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             monkeypatch.setattr(pages, "check_file", beside_a_writer)
             await store.queries.check_file(0, 1000)
-            assert looks == [False, True] and only_disk(store)._repairing is None
+            assert inspections == [False, True] and only_disk(store)._repairing is None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 class BadPagesFile(apsw.VFSFile):
@@ -203,10 +203,10 @@ def unreadable() -> Iterator[set[int]]:
 
 
 @pytest.mark.parametrize(("name", "loses"), [("objects", False), ("unshipped", False), ("registers", True)])
-def test_a_page_on_a_bad_sector_is_written_anew(
+def test_a_page_on_a_bad_sector_is_rewritten(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, unreadable: set[int], name: str, loses: bool
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         unreadable.add(root_of(file, name))
         async with opened(tmp_path) as store:
             await scrub(store)
@@ -214,10 +214,10 @@ def test_a_page_on_a_bad_sector_is_written_anew(
             assert pages.check_file(file, None, 0, 1000)[1] and not store.disks.failed.is_set()
 
     file = Path(shutil.copy(kept[0], tmp_path))
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_page_that_was_written_over_is_rotten_though_the_node_is_killed_then(
+def test_a_page_that_was_written_over_is_corrupt_though_the_node_is_killed_then(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, unreadable: set[int]
 ) -> None:
     file = Path(shutil.copy(kept[0], tmp_path))
@@ -230,12 +230,12 @@ def test_a_page_that_was_written_over_is_rotten_though_the_node_is_killed_then(
 def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, is_only_copy: bool
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path, is_only_copy=is_only_copy) as store:
             assert await count_lost(store, kept[1]) == len(kept[1])
 
     file = with_corrupt(kept, tmp_path, "registers")
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert repair.kept(file).exists() == is_only_copy
 
 
@@ -253,25 +253,25 @@ def corrupt_and_intact(connection: apsw.Connection) -> tuple[int, int]:
     return corrupt, len(rows) - corrupt
 
 
-def rot_some_rows(file: Path) -> None:
+def corrupt_some_rows(file: Path) -> None:
     connection = apsw.Connection(str(file))
     ((page,),) = connection.execute("SELECT max(pageno) FROM dbstat WHERE name = 'registers' AND pagetype = 'leaf'")
     connection.close()
     flip(file, page - 1, 2000, 0)
 
 
-def test_a_database_that_is_larger_than_a_cache_is_migrated_and_mended(tmp_path: Path) -> None:
+def test_a_database_that_is_larger_than_a_cache_is_migrated_and_repaired(tmp_path: Path) -> None:
     paths = large_old_database(file := tmp_path / "registers.db")
     database.open_database(file).close()
-    rot_some_rows(file)
+    corrupt_some_rows(file)
     connection = database.open_database(file)
     lost = repair.rebuild(connection, file, None)
     assert 0 < len(lost) <= 2 and corrupt_and_intact(connection) == (len(lost), len(paths) - len(lost))
 
 
-def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -> None:
+def test_a_corrupt_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -> None:
     paths = large_old_database(file := tmp_path / "registers.db")
-    rot_some_rows(file)
+    corrupt_some_rows(file)
     connection = database.open_database(file)
     corrupt, intact = corrupt_and_intact(connection)
     assert 0 < corrupt <= 2 and corrupt + intact == len(paths)
@@ -280,13 +280,15 @@ def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) ->
         list(view_of(connection).of_slot(7))
 
 
-def test_a_list_that_meets_a_rotten_page_has_it_mended(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
-    async def story() -> None:
+def test_a_list_that_meets_a_corrupt_page_has_it_repaired(
+    kept: tuple[Path, dict[str, Register]], tmp_path: Path
+) -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             assert len((await store.queries.scan("", None, 100, with_tombstones=False)).registers) == len(kept[1])
 
     with_corrupt(kept, tmp_path, "objects")
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_all_lost_registers_are_reported_however_many_reads_may_wait(
@@ -296,7 +298,7 @@ def test_all_lost_registers_are_reported_however_many_reads_may_wait(
     monkeypatch.setattr(registers_module, "REWRITE_CONCURRENCY", 2)
     reported: list[str] = []
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             store.registers.report_lost(reported.append)
             await only_disk(store).repaired()
@@ -304,5 +306,5 @@ def test_all_lost_registers_are_reported_however_many_reads_may_wait(
             await store.registers._rewriting[only_disk(store)]
 
     with_corrupt(kept, tmp_path, "registers")
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert sorted(set(reported)) == sorted(kept[1])

@@ -1,4 +1,4 @@
-"""The log that a killed node left: rot in it is noticed, and a commit that trouble broke off is not taken for rot."""
+"""The log that a killed node left: corruption is detected, and an interrupted commit is not taken for it."""
 
 import itertools
 import tempfile
@@ -46,7 +46,7 @@ def cut_power(log: Path, durable: bytes, frames: int, lost: set[int]) -> None:
 @settings(max_examples=25, deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 5), st.sets(st.integers(0, 13))), min_size=2, max_size=4))
 @example([(5, {1}), (0, {1})])
-def test_a_log_has_not_rotted_however_often_the_power_fails_during_a_commit(
+def test_a_log_is_not_corrupt_however_often_the_power_fails_during_a_commit(
     directory: Path, cuts: list[tuple[int, set[int]]]
 ) -> None:
     """What an earlier power cut left of a longer commit is still there, behind a shorter one."""
@@ -85,7 +85,7 @@ def logged(directory: Path) -> tuple[bytes, bytes]:
 
 
 def steps_left(file: Path, logged: tuple[bytes, bytes], place: int, bit: int) -> int | None:
-    """How many commits a start finds after a bit flipped in the log; None if it says that the log has rotted."""
+    """How many commits a start finds after a bit flipped in the log; None if it says that the log is corrupt."""
     content, log = logged
     flipped = bytearray(log)
     flipped[place] ^= 1 << bit

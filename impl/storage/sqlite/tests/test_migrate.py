@@ -149,7 +149,7 @@ def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_f
         disk = PoweredDisk(directory)
         try:
             make_old(file, old_rows(), is_log_left=after_writes % 2 == 0)
-            disk.strike(trouble, after_writes, seed=after_writes)
+            disk.inject(trouble, after_writes, seed=after_writes)
             database.open_database(file).close()
             is_over = not disk.is_dead
             disk.start_again()
@@ -172,7 +172,7 @@ def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_f
     assert seen == {OLD, migrate.FORMAT} and after_writes > 20
 
 
-def test_a_backup_that_was_left_by_an_earlier_attempt_is_written_anew(tmp_path: Path) -> None:
+def test_a_backup_that_was_left_by_an_earlier_attempt_is_rewritten(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
     make_old(migrate.backup_of(file, OLD), [])
     make_old(file, old_rows())
@@ -192,12 +192,12 @@ def test_what_is_no_backup_is_not_written_over(tmp_path: Path) -> None:
     assert format_of(file) == OLD
 
 
-def test_without_room_for_a_backup_nothing_is_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_space_for_a_backup_nothing_is_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "registers.db"
     make_old(file, old_rows())
     usage = namedtuple("usage", "total used free")
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage(10**9, 10**9 - 4096, 4096))
-    with pytest.raises(DiskFull, match=r"no room for a backup.*4096 are free.*make room"):
+    with pytest.raises(DiskFull, match=r"no space for a backup.*4096 are free.*free some space"):
         database.open_database(file)
     assert format_of(file) == OLD and not migrate.backup_of(file, OLD).exists()
 
@@ -206,7 +206,7 @@ def test_a_disk_that_fills_during_the_migration_is_not_taken_for_damaged(tmp_pat
     make_old(file := tmp_path / "registers.db", old_rows())
     connection = apsw.Connection(str(file))
     connection.pragma("max_page_count", connection.pragma("page_count"))
-    with pytest.raises(DiskFull, match="make room"):
+    with pytest.raises(DiskFull, match="free some space"):
         migrate.migrate(connection, file, OLD)
     assert is_as_it_was(connection)
 

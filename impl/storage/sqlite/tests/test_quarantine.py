@@ -1,4 +1,4 @@
-"""A database that is set aside is there with its log, or not at all, even if the node dies in between."""
+"""A database that is quarantined is there with its log, or not at all, even if the node dies in between."""
 
 from functools import partial
 from pathlib import Path

@@ -151,7 +151,7 @@ def test_a_packed_page_reads_no_row() -> None:
         "path = path || 'x'",
     ],
 )
-def test_a_page_with_a_rotten_entry_is_not_packed(change: str) -> None:
+def test_a_page_with_a_corrupt_entry_is_not_packed(change: str) -> None:
     connection = filled([("object", False)] * 3)
     connection.execute(f"UPDATE registers SET {change} WHERE path = '00001'")
     if change.startswith("summary"):

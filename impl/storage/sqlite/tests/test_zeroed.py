@@ -91,7 +91,7 @@ def test_pages_that_a_crashed_checkpoint_left_empty_are_no_damage(intact: Path, 
 
 
 def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_path: Path) -> None:
-    async def story(directory: Path) -> None:
+    async def scenario(directory: Path) -> None:
         async with opened(directory) as store:
             await scrub(store)
             assert {path: head.body for path in BODIES if (head := (await store.registers.read(path)).head)} == BODIES
@@ -100,7 +100,7 @@ def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_p
     for page in pages_of(intact, "name IN (SELECT name FROM sqlite_master WHERE type = 'index')"):
         (directory := tmp_path / str(page)).mkdir()
         zero(Path(shutil.copy(intact, directory)), page)
-        asyncio.run(story(directory))
+        asyncio.run(scenario(directory))
 
 
 @pytest.mark.parametrize("damage", [lambda content: bytes(len(content)), lambda content: content[:-3], lambda _: b""])
@@ -133,7 +133,7 @@ def test_rows_that_were_read_before_are_verified_from_the_file(intact: Path, tmp
 def test_a_disk_whose_open_file_is_replaced_neither_acknowledges_nor_verifies(
     tmp_path: Path, name: str, writes: bool
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("a", 0, accepting("a", 7, b"body"))
             shutil.move(shutil.copy(tmp_path / name, tmp_path / "copy"), tmp_path / name)
@@ -145,4 +145,4 @@ def test_a_disk_whose_open_file_is_replaced_neither_acknowledges_nor_verifies(
                 )
             assert only_disk(store).is_failed
 
-    asyncio.run(story())
+    asyncio.run(scenario())

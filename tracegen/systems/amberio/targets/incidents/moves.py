@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import replace
 from typing import Final
 
-from impl.cluster import endpoint
+from impl.cluster import wire
 from impl.node.membership import register
 from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.sim.inside import Inside
@@ -127,7 +127,7 @@ async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
 
     def is_finishing() -> bool:
         found = Inside(site.running("n1")).cached(register.PATH)
-        return bool(found and found.head and found.head.body and not endpoint.decode(found.head.body).move)
+        return bool(found and found.head and found.head.body and not wire.decode_membership(found.head.body).move)
 
     nodes = site.cluster.nodes
     await site.put("a")

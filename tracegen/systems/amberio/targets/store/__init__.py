@@ -1,7 +1,7 @@
 """Simulates the store of one node, and holds each of its answers against a model.
 
 In a cluster, the mistake of one replica is mostly outvoted or healed, and shows only when the others fail at the same
-time. Here nothing covers for it: every promise of `impl/storage/interface.py` is checked at once, under concurrent
+time. Here nothing covers for it: every promise of `impl/storage/store.py` is checked at once, under concurrent
 calls, kills, power cuts, and full, failing, rotting and replaced disks. Amazon checks ShardStore in this way (Bornholt
 et al., SOSP 2021).
 

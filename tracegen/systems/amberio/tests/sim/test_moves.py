@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from impl.cluster import endpoint
+from impl.cluster import wire
 from impl.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.membership import driver, moves, transfer
@@ -245,7 +245,7 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
         await cluster.kill("n2")
         if may_have_finished:
             now = cluster.running().node.membership()
-            body = endpoint.encode(replace(finished(now), epoch=now.epoch + 1))
+            body = wire.encode(replace(finished(now), epoch=now.epoch + 1))
             with pytest.raises(OutcomeUnknown):
                 await cluster.sim_node("n1").run(write(body, condition=Condition()))
         await cluster.lose_disk("n2")

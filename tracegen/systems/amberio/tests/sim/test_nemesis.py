@@ -69,7 +69,7 @@ def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: 
     assert min(took_us["put"]) > 1e5 > 5e4 > min(took_us["get"])
 
 
-def test_events_that_rot_before_they_are_in_the_trace_accuse_nobody(tmp_path: Path) -> None:
+def test_events_that_are_corrupted_before_they_are_in_the_trace_cause_no_false_positive(tmp_path: Path) -> None:
     """The node treats its disk as lost, and says so: its trace goes on with a new life, not with what has rotted."""
     rots = FaultSpec("corrupt_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
     run_paths = RunPaths(tmp_path / "run")
