@@ -1,8 +1,7 @@
 """How accounts, resources and S3's actions are named in policies, ACLs and responses. Pure.
 
-Amberio never checks most of the actions that a bucket policy can name.
-
-Policies are validated against them, so that a misspelt denial is refused instead of silently having no effect.
+Amberio never checks most of the actions that a bucket policy can name. Policies are validated against them, so that
+a misspelt denial is refused instead of silently having no effect.
 """
 
 import hashlib

@@ -1,6 +1,7 @@
 """The actions of STS: sessions, who the caller is, and why a request was denied.
 
-Source: IAM User Guide, "Pass session tags in AWS STS" and "Monitor and control actions taken with assumed roles".
+For session tags and source identities, see the IAM User Guide: "Pass session tags in AWS STS" and
+"Monitor and control actions taken with assumed roles".
 """
 
 import dataclasses

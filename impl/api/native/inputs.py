@@ -1,7 +1,6 @@
 """What a request to the native API asks for: the permission that `guard.py` checks, and the inputs of a write.
 
 Each header and argument of a write is honoured or refused, never accepted and ignored.
-
 S3 writes follow the same rule (`impl/api/s3/input_policy.py`). An unknown header or argument might restrict the write
 or change its meaning, so nothing is written.
 """

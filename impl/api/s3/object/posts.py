@@ -1,4 +1,4 @@
-"""POST Object: an upload from a browser form. `form_upload.py` reads the form and checks its policy."""
+"""POST Object: an upload from a browser form. `wire/forms.py` reads the form and checks its policy."""
 
 from typing import Final
 from urllib.parse import quote, urlsplit, urlunsplit

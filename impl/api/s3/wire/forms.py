@@ -2,9 +2,9 @@
 
 python-multipart finds the parts; this module applies S3's rules ("POST Object", the S3 API Reference). Field names are
 case-insensitive, the file comes last (anything after it is ignored), and `${filename}` is replaced in the key.
-`forms_policy.py` checks what the form may do, once the fields are complete and before any of the file is stored.
+The policy is checked once the fields are complete and before any of the file is stored.
 
-A form must satisfy its own policy (`forms_policy.py`) and then access control, like any other request. So its fields
+A form must satisfy its own policy and then access control, like any other request. So its fields
 are turned into the headers of an equivalent PUT.
 """
 

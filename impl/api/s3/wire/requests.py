@@ -5,12 +5,14 @@ Those that a bucket stores as they are, such as lifecycle rules, are declared in
 
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
+from functools import cached_property
 from itertools import pairwise
 from typing import Annotated, ClassVar, Final, Literal
 
 from msgspec import Meta, field
 
 from impl.api.s3.wire.checksums import Algorithm, Checksum, read_value
+from impl.api.s3.wire.text import xml_text
 from impl.api.s3.wire.xml import XSI_TYPE, Root
 from impl.s3_errors import InvalidArgument, InvalidPartOrder, MalformedACLError, NotImplementedByS3
 from impl.services.encryption.service import key_name
@@ -35,7 +37,10 @@ def _read_date_s(text: str) -> int:
         raise ValueError("a time was expected") from None
 
 
-ETag = Annotated[str, Meta(extra={"read": lambda text: text.strip().strip('"'), "write": '"{}"'.format})]
+ETag = Annotated[
+    str,
+    Meta(extra={"read": lambda text: text.strip().strip('"'), "write": lambda etag: f"&quot;{xml_text(etag)}&quot;"}),
+]
 """Quoted on the wire only."""
 NonEmpty = Annotated[str | None, Meta(extra={"read": lambda text: text.strip() or None})]
 """An empty element counts as an absent one."""
@@ -43,7 +48,7 @@ Tags = Annotated[tuple[Tag, ...], Meta(extra={"item": "Tag"})]
 """As they were sent; see `check_tags`."""
 
 
-class CompletePart(Element, frozen=True):
+class CompletePart(Element, frozen=True, dict=True):
     """A part to join, with at most one checksum."""
 
     number: Annotated[int, Meta(ge=1, le=PARTS_MAX)] = field(name="PartNumber")
@@ -55,14 +60,15 @@ class CompletePart(Element, frozen=True):
     sha256: Stripped | None = field(name="ChecksumSHA256", default=None)
 
     def __post_init__(self) -> None:
-        if len(self._checksums()) > 1:
+        if len(self._checksums) > 1:
             raise ValueError(f"part {self.number} has several checksums; give one")
 
     @property
     def checksum(self) -> Checksum | None:
         """The one that is given."""
-        return next(iter(self._checksums()), None)
+        return next(iter(self._checksums), None)
 
+    @cached_property
     def _checksums(self) -> list[Checksum]:
         return [read_value(each, value) for each in Algorithm if (value := getattr(self, each.lower())) is not None]
 

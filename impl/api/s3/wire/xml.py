@@ -57,7 +57,8 @@ class _Field(NamedTuple):
     """For a sequence that is wrapped in one element: the name of each item."""
     read: Callable[[str], object] = str
     """Converts the element's text. Raises ValueError."""
-    write: Callable[[Any], str] = str
+    write: Callable[[Any], str] = xml_text
+    """The element's text, escaped."""
     markup: Callable[[Any], str] | None = None
     """Writes the whole element, whose name depends on the value."""
     is_key: bool = False
@@ -155,9 +156,8 @@ def _write_value(field: _Field, value: Any, encodes_keys: bool) -> str:
         return field.markup(value)
     if field.struct is not None:  # the members of a union are named by their tags
         return element(value.__struct_config__.tag or field.item or field.name, value, encodes_keys)
-    return element(
-        field.item or field.name, url_encoded(value) if field.is_key and encodes_keys else field.write(value)
-    )
+    name = field.item or field.name
+    return f"<{name}>{url_encoded(value) if encodes_keys and field.is_key else field.write(value)}</{name}>"
 
 
 def _read_fields(parent: Element, fields: Mapping[str, _Field]) -> dict[str, Any]:
@@ -210,7 +210,7 @@ def _read_time(text: str) -> datetime:
 
 
 _SCALARS: Final[dict[type, tuple[Callable[[str], object], Callable[[Any], str]]]] = {
-    inspect.StrType: (str, str),
+    inspect.StrType: (str, xml_text),
     inspect.IntType: (_read_number, str),
     inspect.BoolType: (_read_word, lambda flag: "true" if flag else "false"),
     inspect.DateTimeType: (_read_time, lambda moment: iso_time(epoch_ms(moment))),
