@@ -10,8 +10,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from impl.cluster.registry.agreement import AgreedCluster, Registry, agree, registry_of
-from impl.cluster.registry.embedded import Wanted
+from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
+from impl.cluster.registry.embedded import Registry, Wanted
 from impl.cluster.registry.file import NAME, DirectoryFile
 from impl.config.cluster import EtcdSettings, RedisSettings, RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable

@@ -1,12 +1,7 @@
-"""The actions of STS: sessions, who the caller is, and why a request was denied.
-
-For session tags and source identities, see the IAM User Guide: "Pass session tags in AWS STS" and
-"Monitor and control actions taken with assumed roles".
-"""
+"""The actions of STS: sessions, who the caller is, and why a request was denied."""
 
 import dataclasses
 import re
-from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
@@ -22,9 +17,6 @@ from impl.access.iam.bindings import bound
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import (
     InvalidAuthorizationMessageException,
-    InvalidIdentityToken,
-    InvalidInput,
-    LimitExceeded,
     MalformedPolicyDocument,
     ValidationError,
 )
@@ -35,10 +27,14 @@ from impl.access.names import account_id, sts_arn
 from impl.access.policy import parse_trust
 from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
-from impl.api.iam.call import IamCall, check_quota, checked_tags, keys_of_entity, requested_tags
+from impl.api.iam.call import IamCall, check_quota, keys_of_entity, requested_tags
 from impl.api.iam.keys import limiting_policy
 from impl.api.iam.policies import ATTACHED_MAX
-from impl.api.iam.wire import IamResult, checked, date
+from impl.api.iam.session_attributes import (
+    SOURCE_IDENTITY,
+    SessionAttributes,
+)
+from impl.api.iam.wire import IamResult, date
 from impl.errors import BadSeal, KeyUnavailable
 from impl.s3_errors import AccessDenied
 
@@ -50,12 +46,6 @@ SESSION_S_MIN: Final = 900
 CHAIN_MAX: Final = 8
 """How many roles a session may have assumed, one after the other."""
 _ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
-
-SOURCE_IDENTITY: Final = "aws:sourceidentity"
-_NAMESPACE: Final = "https://aws.amazon.com/"
-_FLAT_TAG: Final = f"{_NAMESPACE}tags/principal_tags/"
-_Tags = dict[str, str | tuple[str]]
-"""A tag has one value, which issuers may put into a list."""
 
 
 class Sts:
@@ -221,61 +211,3 @@ ACTIONS: Final = {
     "GetFederationToken": Sts.federation_token,
     "GetSessionToken": Sts.session_token,
 }
-
-
-class _NestedTags(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    principal_tags: _Tags = {}
-    transitive_tag_keys: tuple[str, ...] = ()
-
-
-class _Claims(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The claims in AWS's namespace. An unknown one is refused, since it may be a restriction."""
-
-    nested: _NestedTags = msgspec.field(default_factory=_NestedTags, name=f"{_NAMESPACE}tags")
-    transitive: tuple[str, ...] = msgspec.field(default=(), name=f"{_NAMESPACE}tags/transitive_tag_keys")
-    source_identity: str = msgspec.field(default="", name=f"{_NAMESPACE}source_identity")
-
-
-class SessionAttributes(msgspec.Struct, frozen=True):
-    """What a caller or its issuer requests. `transitive` names the tags that pass on to the next role."""
-
-    tags: dict[str, str]
-    transitive: tuple[str, ...]
-    source_identity: str
-
-    @classmethod
-    def of_call(cls, call: IamCall) -> "SessionAttributes":
-        """Those in the parameters. Raises InvalidInput, LimitExceeded, ValidationError."""
-        return cls(call.tags(), call.parameters.texts("TransitiveTagKeys"), call.parameters.text("SourceIdentity", ""))
-
-    @classmethod
-    def of_claims(cls, claims: Mapping[str, object]) -> "SessionAttributes":
-        """Those in a verified token, in the nested or the flattened format. Raises InvalidIdentityToken."""
-        ours = {name: value for name, value in claims.items() if name.lower().startswith(_NAMESPACE)}
-        flat = {name.removeprefix(_FLAT_TAG): ours.pop(name) for name in list(ours) if name.startswith(_FLAT_TAG)}
-        try:
-            parsed = msgspec.convert(ours, _Claims)
-            pairs = [
-                (checked("Tag.Key", key), checked("Tag.Value", value if isinstance(value, str) else value[0]))
-                for key, value in (*parsed.nested.principal_tags.items(), *msgspec.convert(flat, _Tags).items())
-            ]
-            source = parsed.source_identity and checked("SourceIdentity", parsed.source_identity)
-            return cls(checked_tags(pairs), (*parsed.nested.transitive_tag_keys, *parsed.transitive), source)
-        except (msgspec.ValidationError, InvalidInput, LimitExceeded, ValidationError) as error:
-            raise InvalidIdentityToken(f"The token's claims in {_NAMESPACE} are invalid: {str(error)[:300]}") from None
-
-    def applied_to(self, earlier: IamSession) -> IamSession:
-        """The caller's session with these attributes and those it passes on. Raises InvalidInput, ValidationError."""
-        source = earlier.context.get(SOURCE_IDENTITY, self.source_identity)
-        if self.source_identity not in ("", source):
-            raise ValidationError("The source identity of a session cannot be changed.")
-        if not set(self.transitive) <= self.tags.keys():
-            raise InvalidInput("The specified transitive tag key must be included in the requested tags.")
-        if {key.lower() for key in self.tags} & {key.lower() for key in earlier.transitive}:
-            raise InvalidInput("A transitive tag of the calling session cannot be set again.")
-        return msgspec.structs.replace(
-            earlier,
-            tags={key: earlier.tags[key] for key in earlier.transitive} | self.tags,
-            transitive=(*earlier.transitive, *self.transitive),
-            context={SOURCE_IDENTITY: source} if source else {},
-        )

@@ -16,7 +16,7 @@ from impl.access.iam.errors import ExpiredTokenException, IDPCommunicationError,
 from impl.access.iam.records import Provider
 from impl.access.policy_conditions import Context
 from impl.api.iam.call import provider_name
-from impl.api.iam.sts import SessionAttributes
+from impl.api.iam.session_attributes import SessionAttributes
 from impl.config.apis import is_secure
 from impl.environment import Clock
 

@@ -4,27 +4,11 @@ The registry decides: the first record written there wins. A node with a copy ca
 the record never changes.
 """
 
-from typing import Protocol
-
 import msgspec
 
-from impl.cluster.registry.embedded import Cluster, ClusterFile, Wanted, open_cluster, record_of, understood
+from impl.cluster.registry.embedded import Cluster, ClusterFile, Registry, Wanted, open_cluster, record_of, understood
 from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
-
-
-class Registry(Protocol):
-    """Stores one record. `name` identifies the registry for operators, and where it is; it contains no secrets."""
-
-    @property
-    def name(self) -> str: ...
-
-    def create(self, record: bytes) -> tuple[bytes, bool]:
-        """Store `record` unless there is one already; returns the stored record, and whether this call created it.
-
-        Of any number of concurrent callers exactly one gets True, and all get the same record. It is as durable as the
-        registry is. Raises RegistryUnavailable, ConfigError.
-        """
 
 
 class AgreedCluster(msgspec.Struct, frozen=True):

@@ -9,12 +9,25 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.cluster.registry.agreement import Registry
 from impl.errors import ConfigError
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site, Table, place
 
 FORMAT: Final = 1
+
+
+class Registry(Protocol):
+    """Stores one record. `name` identifies the registry for operators, and where it is; it contains no secrets."""
+
+    @property
+    def name(self) -> str: ...
+
+    def create(self, record: bytes) -> tuple[bytes, bool]:
+        """Store `record` unless there is one already; returns the stored record, and whether this call created it.
+
+        Of any number of concurrent callers exactly one gets True, and all get the same record. It is as durable as the
+        registry is. Raises RegistryUnavailable, ConfigError.
+        """
 
 
 class ClusterFile(Registry, Protocol):
