@@ -46,7 +46,7 @@ LARGE_GRAPH: Final = {"distributed.admin.large-graph-warning-threshold": "1 GB"}
 
 
 @dataclass(frozen=True, slots=True)
-class Call(Generic[Returned]):
+class RemoteCall(Generic[Returned]):
     """A module-level function and picklable arguments. `names` describes it in messages: "seeds 11 to 20"."""
 
     names: str
@@ -90,15 +90,15 @@ async def _see_scheduler(address: str) -> None:
     try:
         async with asyncio.timeout(2 * CONNECT_S), rpc(address, timeout=CONNECT_S) as asked:
             found = (await asked.identity())["type"]
-        fault = "" if found == "Scheduler" else f"it is the address of a {found}"
+        problem = "" if found == "Scheduler" else f"it is the address of a {found}"
     except TimeoutError:
-        fault = "what listens there says nothing"
+        problem = "what listens there says nothing"
     except (OSError, ValueError, MemoryError) as error:
-        fault = str(error).partition("\n")[0] or "what listens there speaks another language"
-    if fault:
+        problem = str(error).partition("\n")[0] or "what listens there speaks another language"
+    if problem:
         raise CannotCheck(
-            f"no Dask scheduler answers at {address} ({fault}); start one with `dask scheduler`, and name the address "
-            "that it prints"
+            f"no Dask scheduler answers at {address} ({problem}); start one with `dask scheduler`, and name the "
+            "address that it prints"
         )
 
 
@@ -119,18 +119,18 @@ class DaskCluster:
         except (OSError, TimeoutError, CancelledError) as error:
             raise self._lost() from error
 
-    def call(self, call: Call[Returned]) -> Returned:
+    def call(self, call: RemoteCall[Returned]) -> Returned:
         """Run the call, and return or raise what it does. Raises CannotCheck if it could not be run."""
         (returned,) = self.each([call])
         return returned
 
-    def each(self, calls: Iterable[Call[Returned]]) -> Iterator[Returned]:
+    def each(self, calls: Iterable[RemoteCall[Returned]]) -> Iterator[Returned]:
         """Yield the results of the calls as they finish, with at most as many in flight as the cluster has threads.
 
         More would gain nothing, and would share the blame with a call that kills its worker. Raises as `call` does.
         """
         to_do = iter(calls)
-        out: dict[Future[Returned], Call[Returned]] = {}
+        out: dict[Future[Returned], RemoteCall[Returned]] = {}
         try:
             while True:
                 for call in islice(to_do, max(0, max(1, self.threads) - len(out))):
@@ -147,12 +147,12 @@ class DaskCluster:
         """Cancel all calls: anything waiting for one gets CannotCheck. Work that a worker has begun runs on, unused."""
         self._executor.shutdown(wait=False)
 
-    def _send(self, call: Call[Returned]) -> Future[Returned]:
+    def _send(self, call: RemoteCall[Returned]) -> Future[Returned]:
         # Sent as bytes because Dask would search the arguments for tasks of its own, and does not compress them.
         sent = zlib.compress(pickle.dumps((call.function, call.arguments)), level=1)
         return self._executor.submit(_make, self._packages, code_digest(self._packages), sent)
 
-    def _first(self, out: "dict[Future[Returned], Call[Returned]]") -> Collection[Future[Returned]]:
+    def _first(self, out: "dict[Future[Returned], RemoteCall[Returned]]") -> Collection[Future[Returned]]:
         """Wait until at least one is done, and return those that are."""
         seen_s = time.monotonic()
         while True:
@@ -164,7 +164,7 @@ class DaskCluster:
             elif time.monotonic() - seen_s >= ALONE_S:
                 raise CannotCheck(_nobody(self.address, [call.names for call in out.values()]))
 
-    def _returned(self, call: Call[Returned], future: Future[Returned]) -> Returned:
+    def _returned(self, call: RemoteCall[Returned], future: Future[Returned]) -> Returned:
         from distributed import KilledWorker
 
         try:

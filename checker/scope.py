@@ -46,7 +46,7 @@ class Unconstrained(msgspec.Struct, frozen=True):
     variables: tuple[str, ...] = ()
 
 
-class Checks(msgspec.Struct, frozen=True):
+class SpecScope(msgspec.Struct, frozen=True):
     """What TLC was given to check of one spec or model, and for each thing that it was not, the reason.
 
     With `covers_specification`, that includes Init, Next and every other conjunct of the specification except fairness.
@@ -78,11 +78,11 @@ class Scope(msgspec.Struct, frozen=True):
     """`tlc` has several releases only if the workers of a cluster differ."""
 
     tlc: list[Release] = []
-    specs: list[Checks] = []
+    specs: list[SpecScope] = []
 
     def lines(self) -> list[str]:
         """The scope as text."""
-        parts: list[Release | Checks] = [*self.tlc, *self.specs]
+        parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
         return [line for part in parts for line in part.lines()]
 
     def claim(self, spec: str) -> str:

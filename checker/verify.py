@@ -18,14 +18,14 @@ import msgspec
 from checker.errors import CannotCheck, unexpected
 from checker.history import HISTORY_FILE, TracedRun, find_model
 from checker.replay import unconstrained
-from checker.replay.behaviours import behaviours_of, only_since, read_traces
 from checker.replay.coverage import never_taken
-from checker.replay.explain import EXPLAINED_MAX, Found, explain
+from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, manifest_of, unstopped
 from checker.scope import Scope
 from checker.tla import tlc
 from checker.trace import manifest as manifests
+from checker.trace.behaviours import behaviours_of, only_since, read_traces
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest
 from checker.untrusted import require_regular_files
@@ -198,7 +198,7 @@ class _Verification:
             replayed = replay.finish()
         _add_details(self._details, replay, replayed)
         self._notes += replayed.notes
-        self.checks.append(Check(TRACE, reasons=list(replayed.troubles)))
+        self.checks.append(Check(TRACE, reasons=list(replayed.reasons)))
         with self._stage("scope"):
             _add_scope(self._scope, replay, replayed)
         with self._stage("explain"):
@@ -234,7 +234,7 @@ def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> 
     details.canary = replayed.canary and earlier and (None if replayed.is_stopped else True)
     details.distinct_states += replayed.distinct
     details.expected_states += replayed.expected
-    details.has_branched |= replayed.distinct > replayed.expected and not replayed.troubles
+    details.has_branched |= replayed.distinct > replayed.expected and not replayed.reasons
     details.collision = details.collision or replayed.collision
     details.coverage |= replay.coverage.table()
     details.never_taken = never_taken(details.coverage)
@@ -242,9 +242,9 @@ def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> 
 
 def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
     scope.tlc.extend(sorted(replayed.releases.difference(scope.tlc), key=str))
-    if replayed.troubles and not replay.cause_faults:
+    if replayed.reasons and not replay.broken_rules:
         return  # nothing was checked for certain
-    found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.cause_faults))
+    found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.broken_rules))
     checks = replay.driver.checks
     skipped = {} if replay.manifest.vary_fields else {"the effect of each field": "vary_fields is false"}
     scope.specs.append(msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found))
@@ -253,7 +253,7 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
 def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Anomaly]:
     """One refusal for each key that TLC or a rule on causes refused; if both did, at the earlier event."""
     names = replay.traces.keys
-    keys = sorted(replayed.refused.keys() | replay.cause_faults.keys(), key=names.__getitem__)
+    keys = sorted(replayed.refused.keys() | replay.broken_rules.keys(), key=names.__getitem__)
     if not keys:
         return []
     if len(keys) > EXPLAINED_MAX:
@@ -262,11 +262,11 @@ def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Anom
         )
     refused = []
     for key in keys:
-        fault, place = replay.cause_faults.get(key), replayed.refused.get(key)
-        if fault is not None and place is not None:
-            if fault.position > place:
-                fault = None
-            elif fault.position < place:
+        broken, place = replay.broken_rules.get(key), replayed.refused.get(key)
+        if broken is not None and place is not None:
+            if broken.position > place:
+                broken = None
+            elif broken.position < place:
                 place = None
-        refused.append(Found(key, place, fault))
+        refused.append(RefusedKey(key, place, broken))
     return explain(replay, refused)

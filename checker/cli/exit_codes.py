@@ -1,18 +1,8 @@
 """The exit codes of `checker`, one row for each command: for its help, and for `docs/reference/errors.md`."""
 
-from typing import Final, NamedTuple
+from typing import Final
 
-
-class ExitCodes(NamedTuple):
-    """What the exit codes 0, 1 and 2 of a command mean; "" if it never ends so."""
-
-    done: str
-    found: str
-    failed: str
-
-    def __str__(self) -> str:
-        return f"Exit codes: {'; '.join(f'{code} {meaning}' for code, meaning in enumerate(self) if meaning)}."
-
+from checker.cli.program import ExitCodes
 
 EXIT_CODES: Final = {
     "verify": ExitCodes(
@@ -23,7 +13,7 @@ EXIT_CODES: Final = {
     "history": ExitCodes(
         "accepted",
         "refused: the output has the operations that cannot be explained",
-        "undecided: bad input, a history that shows nothing, or no time",
+        "could not check: bad input, a history that shows nothing, or no time",
     ),
     "new-spec": ExitCodes("the files are written", "", "the spec cannot be read or run, or the folder is not empty"),
     "model": ExitCodes(

@@ -5,41 +5,29 @@ import signal
 import sys
 from typing import Final
 
-import typer
-
-from checker.cli.conditions_command import conditions_command
+from checker.cli.conditions import conditions_command
 from checker.cli.exit_codes import EXIT_CODES
-from checker.cli.explore_command import explore_command
-from checker.cli.history_command import history_command
-from checker.cli.model_command import model_command
-from checker.cli.verify_command import verify_command
-from checker.cli.weaken_command import weaken_command
-from checker.errors import unexpected
-from checker.new_spec.command import new_spec_command
-from checker.progress import Progress
-from checker.signals import stop_signals
-from checker.terminal import echo
+from checker.cli.explore import explore_command
+from checker.cli.history import history_command
+from checker.cli.model import model_command
+from checker.cli.new_spec import new_spec_command
+from checker.cli.program import Groups, program
+from checker.cli.verify import verify_command
+from checker.cli.weaken import weaken_command
+from checker.errors import CannotCheck, unexpected
+from checker.terminal import echo, stop_signals
 
 YOUNG_OBJECTS_MAX: Final = 100_000
 """With Python's 700, it would search the records of a long run for cycles again and again; they have none."""
 
-app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__)
-for name, command in (
-    ("verify", verify_command),
-    ("history", history_command),
-    ("new-spec", new_spec_command),
-    ("model", model_command),
-    ("weaken", weaken_command),
-    ("explore", explore_command),
-    ("conditions", conditions_command),
-):
-    app.command(name, epilog=str(EXIT_CODES[name]))(command)
+GROUPS: Final[Groups] = {
+    "Check a run": {"verify": verify_command, "history": history_command},
+    "Work on a spec": {"new-spec": new_spec_command, "model": model_command},
+    "Measure the evidence": {"conditions": conditions_command, "weaken": weaken_command, "explore": explore_command},
+}
+SUMMARY: Final = "Check whether what a system really did is a behaviour of its spec."
 
-
-@app.callback()
-def _commands(context: typer.Context) -> None:
-    """Says whether what a system really did is a behaviour of its spec."""
-    context.with_resource(Progress(context.invoked_subcommand or ""))
+app = program("checker", SUMMARY, GROUPS, EXIT_CODES, (CannotCheck, OSError), "could not check: {}".format)
 
 
 def main() -> None:

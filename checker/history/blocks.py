@@ -53,8 +53,8 @@ _ARGUMENTS: Final = ("session", "block", "count", "fua", "is_instant")
 class BlockRequest(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The typed view of an operation. A `session` is a client's connections from one break to the next.
 
-    `return_us` is None if the request failed or got no answer. `seen` has, for each block that was read, the numbers of
-    the writes in its sectors. `is_instant`: it read a snapshot, or a device that nobody was writing to.
+    `return_us` is None if the request failed or got no response. `seen` has, for each block that was read, the numbers
+    of the writes in its sectors. `is_instant`: it read a snapshot, or a device that nobody was writing to.
     """
 
     number: int = 0

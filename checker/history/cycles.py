@@ -30,7 +30,7 @@ class Isolation(IntEnum):
     STRICT_SERIALIZABLE = 4
 
 
-class Edge(NamedTuple):
+class Dependency(NamedTuple):
     """`source` must come before `target`, because of `value` in the list `key`.
 
     Where many transactions precede many others, edges meet at a junction, and "onward" edges continue from there.
@@ -43,12 +43,12 @@ class Edge(NamedTuple):
     value: Value = ""
 
 
-_Arc = tuple[Hashable, Hashable, Edge]
+_Arc = tuple[Hashable, Hashable, Dependency]
 
 
-def forbidden_cycles(edges: Sequence[Edge], level: Isolation) -> Iterator[list[Edge]]:
+def forbidden_cycles(edges: Sequence[Dependency], level: Isolation) -> Iterator[list[Dependency]]:
     """For each strongly connected component, short cycles of the worst kind that it has, without junctions."""
-    views: list[Callable[[Sequence[Edge]], Iterable[_Arc]]] = [
+    views: list[Callable[[Sequence[Dependency]], Iterable[_Arc]]] = [
         partial(_only, {"ww"}),
         partial(_only, {"ww", "wr"}),
         _without_adjacent_rw,
@@ -63,7 +63,7 @@ def forbidden_cycles(edges: Sequence[Edge], level: Isolation) -> Iterator[list[E
                 break
 
 
-def cycle_name(cycle: Sequence[Edge]) -> str:
+def cycle_name(cycle: Sequence[Dependency]) -> str:
     """The anomaly that a cycle is."""
     kinds = [edge.kind for edge in cycle]
     if "rw" not in kinds:
@@ -75,7 +75,7 @@ def cycle_name(cycle: Sequence[Edge]) -> str:
     return f"{name}-realtime" if "realtime" in kinds else name
 
 
-def _reachable_from_cycles(edges: Sequence[Edge]) -> list[Edge]:
+def _reachable_from_cycles(edges: Sequence[Dependency]) -> list[Dependency]:
     """What a topological sort leaves over. That is usually nothing, and saves building a large graph in networkx."""
     targets = defaultdict[int, list[int]](list)
     for edge in edges:
@@ -90,11 +90,11 @@ def _reachable_from_cycles(edges: Sequence[Edge]) -> list[Edge]:
     return [edge for edge in edges if edge.source in targets]
 
 
-def _only(kinds: set[Kind], edges: Sequence[Edge]) -> list[_Arc]:
+def _only(kinds: set[Kind], edges: Sequence[Dependency]) -> list[_Arc]:
     return [(edge.source, edge.target, edge) for edge in edges if edge.kind in kinds]
 
 
-def _without_adjacent_rw(edges: Sequence[Edge]) -> Iterator[_Arc]:
+def _without_adjacent_rw(edges: Sequence[Dependency]) -> Iterator[_Arc]:
     """A graph with each transaction twice: as reached by rw, from where no rw leads on, and as reached otherwise."""
     for edge in edges:
         if edge.kind in ("ww", "wr", "rw"):
@@ -116,7 +116,7 @@ def _components(arcs: Iterable[_Arc]) -> list[list[_Arc]]:
     return list(inside.values())
 
 
-def _short_cycle(component: Sequence[_Arc]) -> list[Edge]:
+def _short_cycle(component: Sequence[_Arc]) -> list[Dependency]:
     """Take any cycle, and then the cheapest one through any of its first edges."""
     graph: nx.DiGraph[Hashable] = nx.DiGraph()
     for arc in sorted(component, key=lambda arc: -_COSTS[arc[2].kind]):  # of parallel edges, the cheapest stays
@@ -131,8 +131,8 @@ def _short_cycle(component: Sequence[_Arc]) -> list[Edge]:
     return min(cycles, key=lambda cycle: sum(_COSTS[edge.kind] for edge in cycle))
 
 
-def _without_junctions(cycle: Sequence[Edge]) -> list[Edge]:
-    joined: list[Edge] = []
+def _without_junctions(cycle: Sequence[Dependency]) -> list[Dependency]:
+    joined: list[Dependency] = []
     for edge in cycle:
         joined.append(joined.pop()._replace(target=edge.target, value=edge.value) if edge.kind == "onward" else edge)
     return joined

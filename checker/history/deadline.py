@@ -37,7 +37,7 @@ def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Ite
     share_s = max(FIRST_ROUND * deadline_s / max(len(tasks), 1), SHARE_MIN_S)
     while waiting or postponed:
         if (left_s := end - time.monotonic()) <= 0:
-            raise CannotCheck("the deadline passed; judge the history again with a longer --deadline")
+            raise CannotCheck("the deadline passed; check the history again with a longer --deadline")
         if not waiting:
             waiting, postponed = postponed, waiting
             share_s = max(2 * share_s, left_s / len(waiting))

@@ -61,10 +61,10 @@ class SequentialModel(Model):
         """
         stuck, cut = failed.certain[level], max(level - WITNESS_LEVELS, 0)
         starts = failed.configurations(cut) if cut else [Configuration(self.initial)]
-        settled_us = failed.certain[cut].latest_us if cut else -math.inf
+        certain_us = failed.certain[cut].latest_us if cut else -math.inf
         recent = [each for each in failed.certain[cut:] if each.invoke_us <= stuck.latest_us]
         kept = {each.id: each for each in operations if each.outcome == "unknown"} | {each.id: each for each in recent}
-        candidates = [each for each in recent if each is not stuck and each.invoke_us > settled_us]
+        candidates = [each for each in recent if each is not stuck and each.invoke_us > certain_us]
         machine = Machine(self._apply, self.is_read_only)
         for candidate in sorted(candidates, key=self.is_read_only, reverse=True):
             weaker = kept | {candidate.id: replace(candidate, outcome="unknown")}

@@ -11,7 +11,7 @@ A standalone model is any module with a configuration of TLC. It needs neither s
 As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in mutants.toml
 changes that default for all models of a spec.
 
-Functions without output: the command is in checker/cli/model_command.py.
+Functions without output: the command is in checker/cli/model.py.
 """
 
 import os
@@ -26,7 +26,7 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.scope import Checks, Scope
+from checker.scope import Scope, SpecScope
 from checker.tla import tlc, tlc_config
 from checker.tla.libraries import COMMUNITY, module_texts, write_modules
 
@@ -56,11 +56,11 @@ class BoundedModel:
     libraries: tuple[Path, ...] = ()
 
     @property
-    def scope(self) -> Checks:
+    def scope(self) -> SpecScope:
         """What a complete search of it checks."""
         if self.check_deadlock is False:
-            return Checks(self.name, self.checks, {tlc.DEADLOCK: "switched off"}, covers_specification=True)
-        return Checks(self.name, (*self.checks, tlc.DEADLOCK), {}, covers_specification=True)
+            return SpecScope(self.name, self.checks, {tlc.DEADLOCK: "switched off"}, covers_specification=True)
+        return SpecScope(self.name, (*self.checks, tlc.DEADLOCK), {}, covers_specification=True)
 
     @property
     def checks(self) -> tuple[str, ...]:
@@ -99,7 +99,7 @@ class _Mutants(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ModelResult(msgspec.Struct, frozen=True):
-    """The result of one model. `problem` says what is wrong with it, `error` why there is no answer; None if neither.
+    """The result of one model. `problem` says what is wrong with it, `error` why there is no response; None if neither.
 
     `log` has TLC's own messages.
     """

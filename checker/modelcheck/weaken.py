@@ -1,4 +1,4 @@
-"""Does anything notice when the spec is weakened? Tries the traces of a corpus, honest and corrupted, and the models.
+"""Does anything notice when the spec is weakened? Tries the traces of a corpus, valid and corrupted, and the models.
 
 If nothing would notice that a condition is gone, the checker is no evidence for that condition. So each weakening
 (checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a
@@ -28,12 +28,12 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel
 from checker.modelcheck.weakenings import Weakening, switched, weakened
-from checker.replay.behaviours import behaviours_of, read_traces
 from checker.replay.driver import driver_of, source_of
 from checker.replay.trace_data import data_module
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import write_modules
 from checker.tla.tlc_config import sections
+from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
 from checker.trace.pack import Packer
 
@@ -52,7 +52,7 @@ HEAP_MB: Final = 2048
 SWITCH: Final = "weakened"
 SWITCH_MODULE: Final = "WeakenedSwitch"
 MODULE: Final = "Weakened"
-HONEST: Final = 0
+BASELINE: Final = 0
 """The switch's value for the unchanged spec."""
 
 _REPLACED: Final = frozenset(("SPECIFICATION", "INIT", "NEXT", "CONSTRAINT", "CONSTRAINTS", "VIEW"))
@@ -82,7 +82,7 @@ class _Survivors(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     survivor: list[Survivor] = []
 
 
-class Judged(msgspec.Struct):
+class WeakeningResult(msgspec.Struct):
     """The result for one weakening: how the corpus and the models noticed it, empty if they did not.
 
     `undecided` names the models for which time ran out.
@@ -98,19 +98,19 @@ class Judged(msgspec.Struct):
         return bool(self.corpus or self.models)
 
 
-class Report(msgspec.Struct, frozen=True):
-    """All results. `faults` are survivors without an explanation, and explanations without a survivor."""
+class WeakeningReport(msgspec.Struct, frozen=True):
+    """All results. `problems` are survivors without an explanation, and explanations without a survivor."""
 
-    judged: list[Judged]
-    faults: list[str]
+    results: list[WeakeningResult]
+    problems: list[str]
 
     @property
     def killed(self) -> int:
-        return sum(one.killed for one in self.judged)
+        return sum(one.killed for one in self.results)
 
     @property
     def exit_code(self) -> int:
-        return 1 if self.faults else 0
+        return 1 if self.problems else 0
 
 
 # -- reading ----------------------------------------------------------------------------------------------------------
@@ -159,16 +159,16 @@ class Corpus:
 
     def _cut(self) -> frozenset[int]:
         """Cut each refused trace after the refused event; return the keys of the accepted traces."""
-        cursors = self._reached({}, {HONEST: list(self._behaviours)}, every_state=True)
+        cursors = self._reached({}, {BASELINE: list(self._behaviours)}, every_state=True)
         accepted = set()
         for key, indices in self._behaviours.items():
-            last = max(cursors[HONEST, key])
+            last = max(cursors[BASELINE, key])
             if last > len(indices):
                 accepted.add(key)
             self._behaviours[key] = indices[:last]
         return frozenset(accepted)
 
-    def judge(self, weakenings: Sequence[Weakening], pool: ThreadPoolExecutor | None = None) -> list[str]:
+    def check(self, weakenings: Sequence[Weakening], pool: ThreadPoolExecutor | None = None) -> list[str]:
         """How the corpus notices each weakening: the verdict on one of its traces changes. Empty if none does."""
         first, others = {}, {}
         for weakening in weakenings:
@@ -209,7 +209,7 @@ class Corpus:
 
     def _try(self, trials: Trials) -> dict[Weakening, str]:
         noticed = {}
-        left = dict(enumerate(trials, start=HONEST + 1))
+        left = dict(enumerate(trials, start=BASELINE + 1))
         while left:
             try:
                 reached = self._reached(left, {switch: trials[weakening] for switch, weakening in left.items()})
@@ -260,7 +260,7 @@ class Corpus:
             )
         if outcome.error is not None:
             found = _SWITCHED.search(outcome.behaviour[-1]) if outcome.behaviour else None
-            if found is None or int(found[1]) == HONEST:
+            if found is None or int(found[1]) == BASELINE:
                 raise CannotCheck(f"the corpus cannot be replayed: {outcome.error}")
             raise _NoVerdict(int(found[1]), outcome.error.partition("\n")[0])
         reached: dict[tuple[int, int], list[int]] = {}
@@ -336,7 +336,7 @@ def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str
 # -- the models -------------------------------------------------------------------------------------------------------
 
 
-class ModelJudge:
+class ModelOracle:
     """Checks bounded models of a weakened spec, quickest first, until one differs from what its header promises."""
 
     def __init__(self, tool: tlc.Tool, models: Sequence[BoundedModel], timeout_s: float) -> None:
@@ -345,7 +345,7 @@ class ModelJudge:
         self._timeout_s = timeout_s
         self._confirmed: set[str] = set()
 
-    def judge(self, weakening: Weakening) -> tuple[str, str]:
+    def check(self, weakening: Weakening) -> tuple[str, str]:
         """How a model notices the weakening, and which models ran out of time; each may be empty."""
         undecided = []
         for model, operators, lock in self._models:
@@ -391,7 +391,7 @@ class ModelJudge:
             raise CannotCheck(f"{weakening.name}: that is no spec: {outcome.error}")
         return NO_VERDICT + outcome.error.partition("\n")[0], ""
 
-    def _check(self, model: BoundedModel, folder: Path) -> tlc.Outcome:
+    def _check(self, model: BoundedModel, folder: Path) -> tlc.TlcResult:
         return tlc.run(
             self._tool,
             folder / model.module.name,
@@ -411,63 +411,65 @@ def _operators(model: BoundedModel) -> set[tuple[str, str]]:
     return {(source.definitions[name].module, name) for name in source.used_by(names)}
 
 
-# -- judging ----------------------------------------------------------------------------------------------------------
+# -- checking ----------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
-class Judges:
+class Oracles:
     """Everything that may notice a weakening. With `each`, the models also check those that the corpus has noticed."""
 
     corpora: Sequence[Corpus]
-    models: ModelJudge
+    models: ModelOracle
     each: bool
     jobs: int
 
-    def judge(self, weakenings: Sequence[Weakening], seen: Callable[[Judged], None]) -> list[Judged]:
-        """Judge all weakenings, and pass each result to `seen` as soon as it is complete."""
-        judged = [Judged(weakening.name) for weakening in weakenings]
+    def check(self, weakenings: Sequence[Weakening], seen: Callable[[WeakeningResult], None]) -> list[WeakeningResult]:
+        """Check all weakenings, and pass each result to `seen` as soon as it is complete."""
+        results = [WeakeningResult(weakening.name) for weakening in weakenings]
         with ThreadPoolExecutor(self.jobs) as pool:
             try:
                 for corpus in self.corpora:
-                    left = [number for number, one in enumerate(judged) if not one.corpus]
-                    noticed = corpus.judge([weakenings[number] for number in left], pool)
+                    left = [number for number, one in enumerate(results) if not one.corpus]
+                    noticed = corpus.check([weakenings[number] for number in left], pool)
                     for number, finding in zip(left, noticed, strict=True):
-                        judged[number].corpus = finding
-                waiting = [number for number, one in enumerate(judged) if self.each or not one.killed]
-                for number, one in enumerate(judged):
+                        results[number].corpus = finding
+                waiting = [number for number, one in enumerate(results) if self.each or not one.killed]
+                for number, one in enumerate(results):
                     if number not in waiting:
                         seen(one)
-                found = pool.map(self.models.judge, [weakenings[number] for number in waiting])
+                found = pool.map(self.models.check, [weakenings[number] for number in waiting])
                 for number, (finding, undecided) in zip(waiting, found, strict=True):
-                    judged[number].models, judged[number].undecided = finding, undecided
-                    seen(judged[number])
+                    results[number].models, results[number].undecided = finding, undecided
+                    seen(results[number])
             except BaseException:
                 pool.shutdown(wait=False, cancel_futures=True)
                 tlc.stop_all()
                 raise
-        return judged
+        return results
 
 
 def report(
-    judged: Sequence[Judged], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
-) -> Report:
-    """Compare with the explained survivors. `whole`: all weakenings were judged, so each explanation must match one."""
-    faults = []
+    results: Sequence[WeakeningResult], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
+) -> WeakeningReport:
+    """Compare with the explained survivors. `whole`: all weakenings were tried, so each explanation must match one."""
+    problems = []
     explained: set[str] = set()
     for survivor in survivors:
         names = [weakening.name for weakening in weakenings if survivor.is_of(weakening)]
         explained.update(names)
         if not names and whole:
-            faults.append(f"survivors.toml: there is no condition {survivor.part!r} in {survivor.operator}: remove it")
-    for one in judged:
+            problems.append(
+                f"survivors.toml: there is no condition {survivor.part!r} in {survivor.operator}: remove it"
+            )
+    for one in results:
         if one.killed and one.name in explained:
-            faults.append(
+            problems.append(
                 f"{one.name}: explained as a survivor, but {one.corpus or one.models}: remove the explanation"
             )
         elif not one.killed and one.name not in explained:
             late = f" (in time: {one.undecided})" if one.undecided else ""
-            faults.append(f"{one.name}: nothing notices{late}: add a trace or a model that does, or explain it")
-    killed = sum(one.killed for one in judged)
-    if whole and killed < KILLED_SHARE_MIN * len(judged):
-        faults.append(f"only {killed} of {len(judged)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
-    return Report(list(judged), faults)
+            problems.append(f"{one.name}: nothing notices{late}: add a trace or a model that does, or explain it")
+    killed = sum(one.killed for one in results)
+    if whole and killed < KILLED_SHARE_MIN * len(results):
+        problems.append(f"only {killed} of {len(results)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
+    return WeakeningReport(list(results), problems)

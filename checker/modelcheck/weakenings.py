@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from checker.errors import CannotCheck
+from checker.replay.conditions import applied_action, operators
 from checker.replay.driver import source_of
 from checker.tla import tla_source
 from checker.trace.manifest import Manifest
@@ -87,39 +87,12 @@ def switched(text: str, weakenings: Sequence[tuple[int, Weakening]], switch: str
     return re.sub(r"^EXTENDS ", f"EXTENDS {extended}, ", "".join(lines), count=1, flags=re.MULTILINE)
 
 
-def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.Definition]:
-    """The operators that replay events, and the actions that they apply, each once."""
-    if manifest.spec is not None:
-        raise CannotCheck(f"{manifest.path}: has [spec], but this command needs a trace_module written by hand")
-    found: dict[str, tla_source.Definition] = {}
-    waiting = [kind.replay for kind in manifest.kinds.values()]
-    for name in waiting:
-        operator = source.definitions.get(name)
-        if operator is None or not operator.conjuncts:
-            raise CannotCheck(
-                f"{manifest.modules / manifest.trace_module}.tla: {name} is no flat list of conjuncts, so its "
-                "conditions cannot be weakened one by one"
-            )
-        found[name] = operator
-        for conjunct in operator.conjuncts:
-            action = _action(conjunct, source)
-            if action is not None and action.name not in waiting:
-                waiting.append(action.name)
-    return list(found.values())
-
-
-def _action(conjunct: str, source: tla_source.Source) -> tla_source.Definition | None:
-    called = tla_source.call(conjunct)
-    operator = source.definitions.get(called[0]) if called else None
-    return operator if operator is not None and operator.is_action else None
-
-
 def _ways(conjunct: str, source: tla_source.Source) -> Iterator[tuple[str, str, str]]:
     """(part, replacement, resulting conjunct) for each way to weaken one conjunct."""
     if assigned := _ASSIGNMENT.match(conjunct):
         instead = f"UNCHANGED {assigned[1]}"
         yield conjunct, instead, instead
-    elif not tla_source.has_prime(conjunct) and _action(conjunct, source) is None:
+    elif not tla_source.has_prime(conjunct) and applied_action(conjunct, source) is None:
         yield conjunct, "TRUE", "TRUE"
         for begin, end in parts(conjunct):
             yield conjunct[begin:end], "TRUE", f"{conjunct[:begin]}TRUE{conjunct[end:]}"

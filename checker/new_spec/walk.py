@@ -64,7 +64,7 @@ def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
     return max(walks, key=lambda steps: (len({step.action.name for step in steps}), len(steps)))
 
 
-def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None) -> tlc.Outcome:
+def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None) -> tlc.TlcResult:
     definitions, assignments = driver.constants(outline.constants, outline.source.definitions)
     definitions = with_model_values(definitions, outline.model_values)
     assignments = driver.model_assignments(outline.model_values) + assignments

@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.modelcheck.weakenings import operators
-from checker.replay.behaviours import behaviours_of, read_traces
 from checker.replay.driver import source_of
 from checker.replay.replay import Replay
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import module_texts
+from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
 
 BEFORE: Final = ("=>", "\\/", "THEN", "ELSE")
@@ -27,7 +26,7 @@ _CLOSING: Final = (")", "]", "}", ">>", "ELSE")
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class ConditionPart:
     """A part of a conjunct of an action, and where it begins."""
 
     operator: str
@@ -36,11 +35,11 @@ class Part:
     place: tlc.Place
 
 
-def parts(manifest: Manifest) -> list[Part]:
+def parts(manifest: Manifest) -> list[ConditionPart]:
     """Every part that is evaluated only sometimes, in every action that the traces replay."""
     source = source_of(manifest)
     texts = module_texts(manifest.search_path)
-    found: list[Part] = []
+    found: list[ConditionPart] = []
     for operator in operators(manifest, source):
         lines = texts[operator.module].splitlines()
         for conjunct, own in zip(operator.conjuncts, operator.lines, strict=True):
@@ -49,7 +48,7 @@ def parts(manifest: Manifest) -> list[Part]:
     return found
 
 
-def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Sequence[str]) -> Iterator[Part]:
+def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Sequence[str]) -> Iterator[ConditionPart]:
     text = "\n".join(lines)
     tokens = list(tla_source.tokens(text))
     for number, (_, token) in enumerate(tokens):
@@ -60,7 +59,9 @@ def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Se
             continue
         line, column = text.count("\n", 0, begins[0]), begins[0] - text.rfind("\n", 0, begins[0])
         part = text[tokens[number + 1][0] : _end(tokens[number + 1 :], len(text))]
-        yield Part(operator.name, conjunct, " ".join(part.split()), (operator.module, first + line + 1, column))
+        yield ConditionPart(
+            operator.name, conjunct, " ".join(part.split()), (operator.module, first + line + 1, column)
+        )
 
 
 def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
@@ -86,3 +87,31 @@ def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float
     if outcome.error is not None:
         raise CannotCheck(f"{run}: the traces cannot be replayed: {outcome.error}")
     return outcome.evaluated
+
+
+def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.Definition]:
+    """The operators that replay events, and the actions that they apply, each once."""
+    if manifest.spec is not None:
+        raise CannotCheck(f"{manifest.path}: has [spec], but this command needs a trace_module written by hand")
+    found: dict[str, tla_source.Definition] = {}
+    waiting = [kind.replay for kind in manifest.kinds.values()]
+    for name in waiting:
+        operator = source.definitions.get(name)
+        if operator is None or not operator.conjuncts:
+            raise CannotCheck(
+                f"{manifest.modules / manifest.trace_module}.tla: {name} is no flat list of conjuncts, so its "
+                "conditions cannot be weakened one by one"
+            )
+        found[name] = operator
+        for conjunct in operator.conjuncts:
+            action = applied_action(conjunct, source)
+            if action is not None and action.name not in waiting:
+                waiting.append(action.name)
+    return list(found.values())
+
+
+def applied_action(conjunct: str, source: tla_source.Source) -> tla_source.Definition | None:
+    """The action that a conjunct applies, if it is nothing else."""
+    called = tla_source.call(conjunct)
+    operator = source.definitions.get(called[0]) if called else None
+    return operator if operator is not None and operator.is_action else None

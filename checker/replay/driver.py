@@ -12,13 +12,13 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.replay import obligations
-from checker.scope import Checks
+from checker.scope import SpecScope
 from checker.tla import tla_source, tlc_config
 from checker.tla.libraries import module_texts
 from checker.tla.literals import ABSENT, model_constants, with_model_values
 from checker.tla.tla_formula import one_line
 from checker.tla.tla_source import Source
-from checker.trace.manifest import GENERATED_MODULE, Kind, Manifest
+from checker.trace.manifest import GENERATED_MODULE, EventKind, Manifest
 from checker.trace.mapping import Spec, Step, listed
 
 STEP: Final = "traceStep"
@@ -58,7 +58,7 @@ class Driver:
     module: str
     config: str
     source: Source
-    checks: Checks
+    checks: SpecScope
 
     @property
     def variables(self) -> list[str]:
@@ -188,7 +188,7 @@ def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> Sourc
     return source
 
 
-def _replay(kind: Kind, spec: Spec) -> str:
+def _replay(kind: EventKind, spec: Spec) -> str:
     """The action for one kind of event: a disjunct for each of its steps."""
     steps = kind.transition.steps or (Step((*_snapshot(kind), "UNCHANGED TraceVariables")),)
     before = list(_observations(kind, spec, "")) if kind.transition.observed == "before" else []
@@ -213,7 +213,7 @@ def _step(steps: Sequence[Step], number: int, after: Sequence[str]) -> Iterator[
         yield f"{STEP}' = <<{number}, IF {STEP}[1] = {number} THEN {STEP}[2] + 1 ELSE 1>>"
 
 
-def _observations(kind: Kind, spec: Spec, prime: str) -> Iterator[str]:
+def _observations(kind: EventKind, spec: Spec, prime: str) -> Iterator[str]:
     """The event's value is on the left, so that TLC never takes a comparison for an assignment."""
     for name, expression in spec.observe.items():
         if name in kind.sources:
@@ -224,15 +224,15 @@ def _observations(kind: Kind, spec: Spec, prime: str) -> Iterator[str]:
             )
 
 
-def _snapshot(kind: Kind) -> list[str]:
+def _snapshot(kind: EventKind) -> list[str]:
     return [f"{name} = ({hanging(value, len(name) + 4)})" for name, value in kind.transition.snapshot.items()]
 
 
-def _dispatch(kinds: Iterable[Kind]) -> str:
+def _dispatch(kinds: Iterable[EventKind]) -> str:
     return "TraceReplay(e) ==" + "".join(f'\n    \\/ e.event = "{kind.name}" /\\ {kind.replay}(e)' for kind in kinds)
 
 
-def _first_state(kinds: Iterable[Kind], init: Sequence[str]) -> str:
+def _first_state(kinds: Iterable[EventKind], init: Sequence[str]) -> str:
     text = "TraceFirstState(e) =="
     for kind in kinds:
         if kind.transition.snapshot:

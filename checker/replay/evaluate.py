@@ -19,8 +19,7 @@ from typing import Final
 from checker.replay.driver import CURSOR_VARIABLES
 from checker.replay.replay import Replay
 from checker.tla import tla_source as source
-from checker.tla.difference import differences
-from checker.tla.tla_value import Function, Set, Shape, Value, parse, parse_shape, show
+from checker.tla.tla_value import Function, Set, Shape, Value, differences, parse, parse_shape, show
 from checker.trace.load import Event, spelled
 from checker.trace.pack import PackedTrace, Packer
 from checker.verdict import Conjunct

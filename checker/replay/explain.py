@@ -15,7 +15,7 @@ from checker.replay.evaluate import Evaluated, Explanation, first_false
 from checker.replay.probe import probe
 from checker.replay.replay import Replay
 from checker.tla.tla_source import Source
-from checker.trace.causes import CauseFault
+from checker.trace.causes import BrokenRule
 from checker.trace.load import Event, spelled
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 
@@ -41,18 +41,18 @@ SHOWN_CHARACTERS_MAX: Final = 400
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class RefusedKey:
     """A key whose behaviour was refused: by the spec at the event at `place` (from 0), or earlier by a rule on causes.
 
-    `place` is None if the spec accepts everything before the fault, or if it is not known (see Replayed).
+    `place` is None if the spec accepts everything before the broken rule, or if it is not known (see Replayed).
     """
 
     key: int
     place: int | None
-    fault: CauseFault | None
+    broken: BrokenRule | None
 
 
-def explain(replay: Replay, refused: Sequence[Found]) -> list[Anomaly]:
+def explain(replay: Replay, refused: Sequence[RefusedKey]) -> list[Anomaly]:
     """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
     modules = replay.driver.source
     explanations = dict(_explanations(replay, modules, refused))
@@ -71,7 +71,7 @@ def explain(replay: Replay, refused: Sequence[Found]) -> list[Anomaly]:
     ]
 
 
-def _explanations(replay: Replay, modules: Source, refused: Sequence[Found]) -> Iterator[tuple[int, Explanation]]:
+def _explanations(replay: Replay, modules: Source, refused: Sequence[RefusedKey]) -> Iterator[tuple[int, Explanation]]:
     """The refusals for TLC to look into, each with its number: the first ones, and others up to BRIEF_EVENTS_MAX."""
     events = 0
     for number, found in enumerate(refused):
@@ -88,13 +88,13 @@ def _is_clear(evaluated: Evaluated) -> bool:
     return any(each.holds is False and not each.text.startswith("\\E") for each in evaluated.conjuncts)
 
 
-def _refusal(replay: Replay, found: Found, evaluated: Evaluated, with_context: bool) -> Anomaly:
-    behaviour, fault = replay.behaviour(found.key), found.fault
-    position = fault.position if fault is not None else found.place
+def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_context: bool) -> Anomaly:
+    behaviour, broken = replay.behaviour(found.key), found.broken
+    position = broken.position if broken is not None else found.place
     event = replay.traces.event(behaviour[position or 0])
     led_there = _led_there(replay, found.key, position or 0)
     where = f"event {position + 1} of {len(behaviour)}" if position is not None else "this event or a later one"
-    why = f"{fault.rule}: {fault.text}" if fault is not None else evaluated.reason
+    why = f"{broken.rule}: {broken.text}" if broken is not None else evaluated.reason
     lines = [
         f"{event.key}: {event.kind} {event.id}, {where}: {why}",
         f"  {event.file}:{event.line}",
@@ -118,7 +118,7 @@ def _refusal(replay: Replay, found: Found, evaluated: Evaluated, with_context: b
         enabled=evaluated.enabled,
         context=list(_context(replay, found.key, position or 0)) if with_context else [],
     )
-    return Anomaly(fault.rule if fault is not None else NOT_A_STEP, "\n".join(lines), key=event.key, event=refused)
+    return Anomaly(broken.rule if broken is not None else NOT_A_STEP, "\n".join(lines), key=event.key, event=refused)
 
 
 def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.replay.behaviours import behaviours_of, read_traces
 from checker.replay.driver import source_of
 from checker.replay.replay import Replay
 from checker.scope import Release
 from checker.tla import tlc
+from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
 
 HEAP_MB: Final = 4096

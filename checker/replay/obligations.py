@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.scope import Checks
+from checker.scope import SpecScope
 from checker.tla import temporal, tlc_config
 from checker.tla.tla_formula import one_line
 from checker.tla.tla_source import Source
@@ -33,7 +33,7 @@ class Obligations:
     init: tuple[str, ...]
     next: str | None
     properties: dict[str, list[str]]
-    checks: Checks
+    checks: SpecScope
 
 
 def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
@@ -85,10 +85,10 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
     for name in spec.constants:
         if name not in source.constants:
             not_checked[f"the definition of {name}"] = _REPLACED
-    return Obligations(first, step, properties, Checks(manifest.name, tuple(checked), not_checked, is_covered))
+    return Obligations(first, step, properties, SpecScope(manifest.name, tuple(checked), not_checked, is_covered))
 
 
-def of_trace_module(manifest: Manifest, source: Source, config: str) -> Checks:
+def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScope:
     """What a trace module that was written by hand checks. Init and Next count only as parts of a PROPERTY."""
     properties = tlc_config.names(config, "PROPERTY")
     safety = [name for name in properties if temporal.is_safety(source, name)]
@@ -103,7 +103,7 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> Checks:
     checked = (_ACTIONS, *filter(implied.get, implied), *tlc_config.names(config, "INVARIANT"), *safety)
     not_checked = {name: f"{manifest.trace_config.name} has no PROPERTY Spec" for name in implied if not implied[name]}
     not_checked |= {name: _NEEDS_MODEL for name in (*properties, "deadlock") if name not in safety}
-    return Checks(manifest.name, checked, not_checked, all(implied.values()))
+    return SpecScope(manifest.name, checked, not_checked, all(implied.values()))
 
 
 def title(name: str) -> str:

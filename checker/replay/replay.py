@@ -21,13 +21,13 @@ from typing import Final, Self
 
 from checker.errors import CannotCheck
 from checker.replay import canary
-from checker.replay.behaviours import Segment, segments_of
 from checker.replay.coverage import Coverage
 from checker.replay.driver import STEP, driver_of
 from checker.replay.trace_data import data_module
 from checker.scope import Release
 from checker.tla import tlc, tlc_config
-from checker.trace.causes import CauseFault, CauseRules
+from checker.trace.behaviours import Segment, segments_of
+from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest
 from checker.trace.pack import PackedTrace, Packer, Record
@@ -69,8 +69,8 @@ class Batch:
 class Replayed:
     """The result of all batches. `refused` maps a key's number to the position (from 0) of its first refused event.
 
-    The position is None if it was not looked for (LOCATED_EVENTS_MAX). `troubles` says why there is no verdict.
-    If TLC `is_stopped` by a violation, which is in `Replay.cause_faults`, its canary and its states do not count.
+    The position is None if it was not looked for (LOCATED_EVENTS_MAX). `reasons` says why there is no verdict.
+    If TLC `is_stopped` by a violation, which is in `Replay.broken_rules`, its canary and its states do not count.
     """
 
     refused: dict[int, int | None] = field(default_factory=dict)
@@ -79,7 +79,7 @@ class Replayed:
     canary: bool = True
     is_stopped: bool = False
     collision: str = ""
-    troubles: list[str] = field(default_factory=list)
+    reasons: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     releases: set[Release] = field(default_factory=set)
 
@@ -92,7 +92,7 @@ class Replay:
     ) -> None:
         self.packer = Packer(manifest, traces)
         self.coverage = Coverage(manifest, traces)
-        self.cause_faults: dict[int, CauseFault] = {}
+        self.broken_rules: dict[int, BrokenRule] = {}
         self._rules = CauseRules(manifest, traces)
         self.manifest = manifest
         self.traces = traces
@@ -105,7 +105,7 @@ class Replay:
         self.driver = driver_of(manifest)
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
-        self._running: list[tuple[Batch, Future[tlc.Outcome]]] = []
+        self._running: list[tuple[Batch, Future[tlc.TlcResult]]] = []
 
     def __enter__(self) -> Self:
         return self
@@ -131,10 +131,10 @@ class Replay:
             self._running.append((batch, self.pool.submit(self._run, batch)))
 
     def finish(self) -> Replayed:
-        """Wait for all TLCs, and judge their output."""
+        """Wait for all TLCs, and check their output."""
         replayed = Replayed()
         for batch, future in self._running:
-            self._judge(replayed, batch, future.result())
+            self._interpret(replayed, batch, future.result())
         self._locate(replayed)
         self._count_states(replayed)
         for number, place in sorted(self._refused.items()):
@@ -153,8 +153,8 @@ class Replay:
         extra = replayed.distinct - replayed.expected
         if extra > 0 and self.manifest.branching:
             replayed.notes.append(f"{extra:,} states are steps within events, or alternatives that the trace left open")
-        elif extra and not replayed.troubles:
-            replayed.troubles.append(
+        elif extra and not replayed.reasons:
+            replayed.reasons.append(
                 f"TLC found {replayed.distinct:,} distinct states where {replayed.expected:,} must be: not every event "
                 "was replayed exactly once, so the trace module is wrong"
                 + ("; if events are meant to leave the spec a choice, set branching = true" if extra > 0 else "")
@@ -179,9 +179,9 @@ class Replay:
         """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
         indices = self._behaviours[key]
         records = self.packer.records(indices)
-        fault = self._rules.first_fault(indices, records)
-        if fault is not None:
-            self.cause_faults[key] = fault
+        broken = self._rules.first_broken(indices, records)
+        if broken is not None:
+            self.broken_rules[key] = broken
         self.coverage.add(indices, records)
         return records
 
@@ -202,7 +202,7 @@ class Replay:
         with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
             file.writelines(data_module(self.packer, packed))
 
-    def _run(self, batch: Batch, module: str | None = None, timeout_s: float | None = None) -> tlc.Outcome:
+    def _run(self, batch: Batch, module: str | None = None, timeout_s: float | None = None) -> tlc.TlcResult:
         return self._tool.replay(
             batch.folder / f"{module or self.manifest.trace_module}.tla",
             libraries=self.manifest.search_path,
@@ -210,7 +210,7 @@ class Replay:
             timeout_s=timeout_s or self._timeout_s,
         )
 
-    def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
+    def _interpret(self, replayed: Replayed, batch: Batch, outcome: tlc.TlcResult) -> None:
         reached = _reached(outcome)
         replayed.releases.add(outcome.release)
         if note := self._refuse_violation(batch, outcome):
@@ -219,7 +219,7 @@ class Replay:
             return
         if outcome.error is not None or outcome.exit_code != 0:
             replayed.canary = False
-            replayed.troubles.append(self._trouble(batch, outcome))
+            replayed.reasons.append(self._reason(batch, outcome))
             return
         replayed.distinct += outcome.distinct
         if outcome.collision is not None and _probability(outcome.collision) >= _probability(replayed.collision):
@@ -229,19 +229,19 @@ class Replay:
                 self._refused[segment] = None
         if batch.canary is None:
             replayed.canary = False
-            replayed.troubles.append(
+            replayed.reasons.append(
                 "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
                 "would be refused; log one of the fields in `canary`, or add one that is logged"
             )
             return
         if len(batch.events) + 1 in reached:
             replayed.canary = False
-            replayed.troubles.append(
+            replayed.reasons.append(
                 "the canary was accepted: a trace with a corrupted field that TLC must refuse; the trace module checks "
                 "too little for any verdict"
             )
 
-    def _refuse_violation(self, batch: Batch, outcome: tlc.Outcome) -> str | None:
+    def _refuse_violation(self, batch: Batch, outcome: tlc.TlcResult) -> str | None:
         """If a real trace violated an invariant, refuse the event that led there, and return what is left unchecked."""
         state = _last_state(outcome)
         number, cursor = _position(state)
@@ -254,12 +254,12 @@ class Replay:
         is_invariant = not properties or outcome.violated in tlc_config.names(self.driver.config, "INVARIANT")
         name = outcome.violated if is_invariant else self.driver.violated_property(outcome.violated)
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
-        fault = CauseFault(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
-        if fault.position <= self.cause_faults.get(segment.key, fault).position:
-            self.cause_faults[segment.key] = fault
+        broken = BrokenRule(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
+        if broken.position <= self.broken_rules.get(segment.key, broken).position:
+            self.broken_rules[segment.key] = broken
         return "TLC stopped at the first violation of an invariant or a property, so there may be more"
 
-    def _trouble(self, batch: Batch, outcome: tlc.Outcome) -> str:
+    def _reason(self, batch: Batch, outcome: tlc.TlcResult) -> str:
         """Describe why TLC failed and, if it was evaluating an event, which one."""
         reason = outcome.violated or outcome.error or f"exit code {outcome.exit_code}"
         if self.manifest.spec is not None:
@@ -291,7 +291,7 @@ class Replay:
         packed = [self._pack(self._segments[segment]) for segment in located]
         outcome, batch = self.run_beside(packed, LOCATOR, 'At == PrintT(<<"AT", trace, cursor>>)', "CONSTRAINT At")
         if outcome.error is not None:
-            replayed.troubles.append(self._trouble(batch, outcome))
+            replayed.reasons.append(self._reason(batch, outcome))
             return
         last: dict[int, int] = {}
         for line in outcome.printed:
@@ -354,7 +354,7 @@ class Replay:
 
     def run_beside(
         self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str, timeout_s: float | None = None
-    ) -> tuple[tlc.Outcome, Batch]:
+    ) -> tuple[tlc.TlcResult, Batch]:
         """Run TLC on these traces with a module that extends the trace module by some definitions."""
         batch = self._folder(packed)
         self._write_data(batch.folder, packed)
@@ -379,12 +379,12 @@ def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
     return (keys for keys in batches if keys)
 
 
-def _reached(outcome: tlc.Outcome) -> set[int]:
+def _reached(outcome: tlc.TlcResult) -> set[int]:
     """The numbers of the traces whose end TLC reached."""
     return {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
 
 
-def _last_state(outcome: tlc.Outcome) -> str:
+def _last_state(outcome: tlc.TlcResult) -> str:
     """The state in which TLC stopped. An initial state is only part of a message."""
     return outcome.behaviour[-1] if outcome.behaviour else "\n".join(outcome.log)
 

@@ -1,7 +1,7 @@
 """Writes the module TraceData: packed traces, and the operators with which TLC decodes them.
 
 TLC spends its time on parsing, so an event takes as few numbers as possible: its ordinals in mixed radix, several to a
-number, one event a line. tests/test_pack.py checks that TLC decodes what was packed.
+number, one event a line. checker/tests/trace/test_pack.py checks that TLC decodes what was packed.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,8 +10,8 @@ from operator import mul
 from typing import Final
 
 from checker.tla.literals import INTEGER_MAX, literal, model_constants, with_model_values
-from checker.trace.manifest import Kind, Manifest
-from checker.trace.pack import PackedTrace, Packer, Row
+from checker.trace.manifest import EventKind, Manifest
+from checker.trace.pack import PackedEvent, PackedTrace, Packer
 
 UNKNOWN_NODE: Final = "?"
 """The name of the node of a canary whose field is `node`."""
@@ -58,7 +58,7 @@ class _Layout:
         self._slices.append((begin, begin + len(multipliers)))
         self._multipliers.append(multipliers)
 
-    def numbers(self, row: Row) -> list[int]:
+    def numbers(self, row: PackedEvent) -> list[int]:
         return [
             sum(map(mul, multipliers, row[begin:end]))
             for (begin, end), multipliers in zip(self._slices, self._multipliers, strict=True)
@@ -145,7 +145,7 @@ def _starts(packed: Sequence[PackedTrace]) -> Iterable[str]:
 
 def _layouts(packer: Packer, packed: Sequence[PackedTrace]) -> dict[int, _Layout]:
     """A layout for each kind that occurs, just large enough for its ordinals."""
-    rows: dict[int, list[Row]] = {}
+    rows: dict[int, list[PackedEvent]] = {}
     for trace in packed:
         for row in trace.rows:
             rows.setdefault(row[0], []).append(row)
@@ -156,7 +156,7 @@ def _layouts(packer: Packer, packed: Sequence[PackedTrace]) -> dict[int, _Layout
     return layouts
 
 
-def _decoders(kind: Kind, layout: _Layout, manifest: Manifest) -> Iterable[str]:
+def _decoders(kind: EventKind, layout: _Layout, manifest: Manifest) -> Iterable[str]:
     fields = [("node", "node"), *kind.fields.items()]
     for (field, domain), place in zip(fields, layout.places[1:], strict=True):
         yield f"{kind.name}_{field}(e) == {_decoded(domain, manifest, place.expression())}\n"

@@ -1,6 +1,6 @@
 """Finds the logged fields and the variables that an accepted replay does not vouch for (scope.Unconstrained).
 
-The text of the modules settles two cases: a field that nothing mentions is unconstrained, and one that is only
+The text of the modules decides two cases: a field that nothing mentions is unconstrained, and one that is only
 observed, or compared with a cause, is constrained. Any other mention proves nothing; checker/replay/variation.py tries
 those.
 """
@@ -19,7 +19,7 @@ from checker.tla import tla_source
 from checker.tla.tla_formula import Exists, If, Junction, Let, body_of, outermost
 from checker.tla.tla_source import Source
 from checker.trace.load import COMMON_FIELDS, Traces
-from checker.trace.manifest import Kind, Manifest
+from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import listed
 
 SCANNED_MAX: Final = 100
@@ -34,16 +34,16 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
     manifest, source = replay.manifest, replay.driver.source
     declared, undeclared = _logged(manifest, replay.traces)
     words = set(re.findall(r"\w+", " ".join(tla_source.dependencies(source.texts, manifest.trace_module).values())))
-    unread, doubtful = set[EventField](), set[EventField]()
+    unread, uncertain = set[EventField](), set[EventField]()
     for kind, name in declared - set(_compared_with_causes(manifest)):
         if manifest.spec is None:
             is_read = f"{kind}_{name}" in words or f"Param_{name}" in words
-            (doubtful if is_read else unread).add((kind, name))
+            (uncertain if is_read else unread).add((kind, name))
         elif _is_mentioned(manifest, source, manifest.kinds[kind], name):
-            doubtful.add((kind, name))
+            uncertain.add((kind, name))
         elif name not in _observed(manifest, manifest.kinds[kind]):
             unread.add((kind, name))
-    ineffective, untested = vary(replay, doubtful) if manifest.vary_fields and is_accepted else (set(), set())
+    ineffective, untested = vary(replay, uncertain) if manifest.vary_fields and is_accepted else (set(), set())
     compared = _compared_variables(manifest, source, declared - unread - ineffective)
     return Unconstrained(
         unread_fields=_names(unread | undeclared, declared),
@@ -67,7 +67,7 @@ def _logged(manifest: Manifest, traces: Traces) -> tuple[set[EventField], set[Ev
     return declared, undeclared
 
 
-def _known_paths(manifest: Manifest, kind: Kind) -> Iterator[str]:
+def _known_paths(manifest: Manifest, kind: EventKind) -> Iterator[str]:
     """The paths of a kind's fields, and of what selects, orders and splits events."""
     yield from (source.path or name for name, source in kind.sources.items())
     paths = [manifest.split_by, manifest.order.field, kind.selector.join_by, *kind.selector.where]
@@ -105,13 +105,13 @@ def _compared_with_causes(manifest: Manifest) -> Iterator[EventField]:
                 yield from ((kind.name, own), (cause, other))
 
 
-def _observed(manifest: Manifest, kind: Kind) -> Mapping[str, str]:
+def _observed(manifest: Manifest, kind: EventKind) -> Mapping[str, str]:
     if manifest.spec is None or kind.transition.observed == "never":
         return {}
     return {name: formula for name, formula in manifest.spec.observe.items() if name in kind.fields}
 
 
-def _is_mentioned(manifest: Manifest, source: Source, kind: Kind, name: str) -> bool:
+def _is_mentioned(manifest: Manifest, source: Source, kind: EventKind, name: str) -> bool:
     """May a formula of a generated module read the field, other than to observe it?"""
     spec, observed = manifest.spec, _observed(manifest, kind)
     assert spec is not None

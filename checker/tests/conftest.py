@@ -37,9 +37,9 @@ class LockRun:
         return f"{node}.{incarnation}.{seq}"
 
     def turns(self, count: int, lock: str = "door", nodes: tuple[str, str] = ("a", "b"), step: int = 10) -> None:
-        """Honest use: the nodes take the lock in turn; the other one looks, and the lock is given back.
+        """Valid use: the nodes take the lock in turn; the other one looks, and the lock is given back.
 
-        It is honest if each fence is higher than the last one, by `step`.
+        It is valid if each fence is higher than the last one, by `step`.
         """
         last = self.add(nodes[0], "Make", lock, fence=5, by=nodes[0])
         for turn in range(count):

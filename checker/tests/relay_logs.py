@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 RELAY = Path(__file__).parent / "relay"
-UNSPLIT = {'split_by = "story"': ""}
+UNSPLIT = {'split_by = "case"': ""}
 Line = dict[str, Any]
 
 

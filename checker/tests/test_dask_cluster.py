@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from checker.dask_cluster import Call, DaskCluster, code_digest
+from checker.dask_cluster import DaskCluster, RemoteCall, code_digest
 from checker.errors import CannotCheck
 
 
@@ -53,10 +53,10 @@ def test_every_call_comes_back_once_and_no_more_are_out_than_there_are_threads(c
     pool = Pool(threads)
     taken = list[int]()
 
-    def calls() -> Iterator[Call[int]]:
+    def calls() -> Iterator[RemoteCall[int]]:
         for number in range(count):
             taken.append(number)
-            yield Call(f"number {number}", abs, (-number,))
+            yield RemoteCall(f"number {number}", abs, (-number,))
 
     with pool:
         cluster = DaskCluster("tcp://somewhere:1", pool, ())  # type: ignore[arg-type]
@@ -70,7 +70,7 @@ def test_every_call_comes_back_once_and_no_more_are_out_than_there_are_threads(c
 def test_what_a_call_raises_is_raised_here_and_those_behind_it_are_not_sent() -> None:
     with Pool([1]) as pool:
         cluster = DaskCluster("tcp://somewhere:1", pool, ())  # type: ignore[arg-type]
-        returned = cluster.each(Call(f"root {n}", int, (n,)) for n in ("1", "two", "3"))
+        returned = cluster.each(RemoteCall(f"root {n}", int, (n,)) for n in ("1", "two", "3"))
         assert next(returned) == 1
         with pytest.raises(ValueError, match="two"):
             next(returned)

@@ -1,4 +1,4 @@
-"""A stranger's run cannot make the checker overwrite files, hang, crash, or accept what shows nothing."""
+"""An untrusted run cannot make the checker overwrite files, hang, crash, or accept what shows nothing."""
 
 import json
 import signal
@@ -11,7 +11,7 @@ from checker.cli import main
 from checker.tests.history.test_command import HISTORY
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 
-JUDGE = "history run --model register"
+CHECK_HISTORY = "history run --model register"
 VERIFY = "verify run --manifest relay.toml"
 
 
@@ -34,12 +34,12 @@ def test_reports_are_not_written_through_links(run: Path, tmp_path: Path, name: 
     Path(name).write_text("precious")
     (run / link).parent.mkdir(exist_ok=True)
     (run / link.format(name)).symlink_to(tmp_path if link == "rechecked" else tmp_path / name)
-    checker(JUDGE)
+    checker(CHECK_HISTORY)
     checker(VERIFY)
     assert Path(name).read_text() == "precious"
 
 
-@pytest.mark.parametrize("command", [JUDGE, VERIFY])
+@pytest.mark.parametrize("command", [CHECK_HISTORY, VERIFY])
 @pytest.mark.parametrize("name", ["history.ndjson", "verdict.json", "traces/a.1.ndjson"])
 def test_a_device_in_a_run_is_not_read(run: Path, command: str, name: str) -> None:
     (run / "traces").mkdir()
@@ -83,14 +83,14 @@ def test_a_malformed_last_line_is_not_taken_for_a_truncated_one(run: Path) -> No
     first, second, stale, *_ = HISTORY.splitlines()
     fresh = json.dumps(json.loads(stale) | {"id": 9, "result": 2})
     (run / "history.ndjson").write_text("\n".join([first, second, fresh, stale.replace("}", ",}")]))
-    assert checker(JUDGE).exit_code == 2
+    assert checker(CHECK_HISTORY).exit_code == 2
 
 
-def test_a_history_that_has_lost_lines_since_its_verdict_is_not_judged_again(run: Path) -> None:
+def test_a_history_that_has_lost_lines_since_its_verdict_is_not_checked_again(run: Path) -> None:
     (run / "history.ndjson").write_text(HISTORY)
-    checker(f"{JUDGE} --out run")
+    checker(f"{CHECK_HISTORY} --out run")
     (run / "history.ndjson").write_text("\n".join(HISTORY.splitlines()[::2]))
-    result = checker(JUDGE)
+    result = checker(CHECK_HISTORY)
     assert result.exit_code == 2 and "counts 4 operations" in result.output
 
 

@@ -100,9 +100,9 @@ def test_the_number_of_events_drawn_is_given_in_whole_sentences(run: LockRun) ->
     assert re.search(r"Of 1,000,000 events [\d,]+ are drawn\.", written(run, verdict_of(events=1_000_000)))
 
 
-def test_a_fault_of_the_history_is_reported(run: LockRun) -> None:
-    fault = Anomaly("freshness", "a read went back in time", key="door")
-    assert "a read went back in time" in written(run, verdict_of().extended(Check(HISTORY, [fault])))
+def test_an_error_of_the_history_is_reported(run: LockRun) -> None:
+    anomaly = Anomaly("freshness", "a read went back in time", key="door")
+    assert "a read went back in time" in written(run, verdict_of().extended(Check(HISTORY, [anomaly])))
 
 
 def test_no_text_of_a_run_becomes_markup(run: LockRun) -> None:

@@ -1,4 +1,4 @@
-"""A run names the manifest that judges it; the checker has none of its own."""
+"""A run names the manifest that checks it; the checker has none of its own."""
 
 import json
 from pathlib import Path

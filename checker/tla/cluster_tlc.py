@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from checker.dask_cluster import Call, DaskCluster
+from checker.dask_cluster import DaskCluster, RemoteCall
 from checker.tla import tlc
 from checker.tla.libraries import module_texts
 
@@ -23,17 +23,17 @@ class ClusterTlc:
     def __init__(self, cluster: DaskCluster) -> None:
         self._cluster = cluster
 
-    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
         """Like Tool.replay. Also raises CannotCheck if the cluster fails."""
         modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
         arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s)
-        return self._cluster.call(Call(f"a partition of the trace ({module.stem})", replay_texts, arguments))
+        return self._cluster.call(RemoteCall(f"a partition of the trace ({module.stem})", replay_texts, arguments))
 
     def stop(self) -> None:
         self._cluster.stop()
 
 
-def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
+def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
     """On a worker: write the modules, and replay the named one with the local TLC."""
     tool = tlc.locate()
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:

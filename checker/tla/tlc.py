@@ -63,7 +63,7 @@ class Tool:
         """The class path."""
         return (self.patch, self.jar) if self.patch else (self.jar,)
 
-    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "Outcome":
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "TlcResult":
         """See Replayer."""
         config = module.with_suffix(".cfg")
         return run(
@@ -85,7 +85,7 @@ class Tool:
 class Replayer(Protocol):
     """Runs TLC on traces, here (a Tool) or on a cluster (checker/tla/cluster_tlc.py). Thread-safe."""
 
-    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "Outcome":
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "TlcResult":
         """Run TLC on a trace module, with the configuration of the same name beside it, and wait for it.
 
         Modules that are not beside it are in `libraries`. Raises CannotCheck as `run` does.
@@ -109,7 +109,7 @@ class Walks:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class TlcResult:
     """The result of one run of TLC.
 
     `violated` names the invariant or property that failed, or is DEADLOCK. `error` describes anything else that
@@ -222,7 +222,7 @@ def run(
     libraries: Sequence[Path] = (),
     walks: "Walks | None" = None,
     check_deadlock: bool = False,
-) -> Outcome:
+) -> TlcResult:
     """Run TLC on a module with a configuration, in a scratch directory, and wait for it.
 
     `is_short` means that parsing is most of the cost, as with up to SHORT_STATES_MAX states. With `walks`, TLC takes
@@ -251,7 +251,7 @@ def run(
     outcome = replace(parse(output, exit_code, seconds), release=tool.release)
     if not timed_out:
         return outcome
-    return Outcome(
+    return TlcResult(
         exit_code=exit_code,
         distinct=outcome.distinct,
         generated=outcome.generated,
@@ -374,7 +374,7 @@ def counts(text: str) -> tuple[int, int] | None:
     return (int(found[-1][0].replace(",", "")), int(found[-1][1].replace(",", ""))) if found else None
 
 
-def parse(output: str, exit_code: int, seconds: float) -> Outcome:
+def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
     """Parse what TLC printed in `-tool` mode."""
     messages, printed, sany = _messages(output)
     distinct = generated = 0
@@ -405,7 +405,7 @@ def parse(output: str, exit_code: int, seconds: float) -> Outcome:
     if not errors and violated is None and exit_code != 0:
         # There is not even a message: the JVM itself failed, and its output is where the spec's own prints would be.
         errors.append(f"TLC ended with exit code {exit_code}: " + ("; ".join(printed[-5:]) or "it printed nothing"))
-    return Outcome(
+    return TlcResult(
         exit_code=exit_code,
         distinct=distinct,
         generated=generated,

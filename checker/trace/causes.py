@@ -15,14 +15,14 @@ from operator import attrgetter
 from typing import Any
 
 from checker.trace.load import Traces, spelled
-from checker.trace.manifest import Kind, Manifest
+from checker.trace.manifest import EventKind, Manifest
 from checker.trace.pack import Record
 
 Getter = Callable[[Record], Any]
 
 
 @dataclass(frozen=True, slots=True)
-class CauseFault:
+class BrokenRule:
     """A broken rule, and the position (from 0) in its trace of the event that broke it."""
 
     position: int
@@ -35,7 +35,7 @@ class CauseRules:
 
     def __init__(self, manifest: Manifest, traces: Traces) -> None:
         self._traces = traces
-        self._kinds: dict[int, Kind] = {}
+        self._kinds: dict[int, EventKind] = {}
         self._members: dict[int, Getter] = {}
         self._pairs: dict[tuple[int, int], tuple[Getter, Getter] | None] = {}
         self._by_cause: dict[tuple[int, int], list[tuple[str, str | bool]]] = {}
@@ -73,15 +73,15 @@ class CauseRules:
             if kind.opens_as is not None:
                 self._opens_as[number] = numbers[kind.opens_as]
 
-    def first_fault(self, indices: "array[int]", records: Sequence[Record]) -> CauseFault | None:
+    def first_broken(self, indices: "array[int]", records: Sequence[Record]) -> BrokenRule | None:
         """The first event of a trace that breaks a rule, or None."""
-        fault = self._first_miscaused(indices, records)
+        broken = self._first_miscaused(indices, records)
         begun = self._first_unopened(indices) if self._opened else None
-        if fault is None or (begun is not None and begun.position < fault.position):
+        if broken is None or (begun is not None and begun.position < broken.position):
             return begun
-        return fault
+        return broken
 
-    def _first_miscaused(self, indices: "array[int]", records: Sequence[Record]) -> CauseFault | None:
+    def _first_miscaused(self, indices: "array[int]", records: Sequence[Record]) -> BrokenRule | None:
         traces, members, pairs, parts, same_node = self._traces, self._members, self._pairs, self._parts, self._own
         kinds, causes, cause_first = traces.kind, traces.causes, traces.cause_first
         places = {index: place for place, index in enumerate(indices)}
@@ -131,7 +131,7 @@ class CauseRules:
         """For each cause that this event must have, the kinds it may be of."""
         return [kinds for kinds, condition in self._parts[number] if condition is None or condition(record)]
 
-    def _first_unopened(self, indices: "array[int]") -> CauseFault | None:
+    def _first_unopened(self, indices: "array[int]") -> BrokenRule | None:
         """The first event that breaks `begins`: it lacks its opening event, or is an opening event out of place."""
         traces, kinds, opened, later = self._traces, self._traces.kind, self._opened, self._later
         openers = frozenset(opened.values())
@@ -148,16 +148,16 @@ class CauseRules:
             is_open = (opener, source) in open_files
             if kind in openers and (is_open or source not in later):
                 why = "has recorded it before" if is_open else "is the first of its node"
-                return CauseFault(place, "begins", f"{name}, but this incarnation {why}")
+                return BrokenRule(place, "begins", f"{name}, but this incarnation {why}")
             if kind not in openers and source in later and not is_open:
                 text = (
                     f"{traces.kinds[kind]} without a {name} before it, in an incarnation that is not its node's first"
                 )
-                return CauseFault(place, "begins", text)
+                return BrokenRule(place, "begins", text)
             open_files.add((opener, source))
         return None
 
-    def _miscounted(self, place: int, index: int, own: Sequence[int]) -> CauseFault:
+    def _miscounted(self, place: int, index: int, own: Sequence[int]) -> BrokenRule:
         traces, kind = self._traces, self._kinds[self._traces.kind[index]]
         ids = ", ".join(map(traces.id, own)) or "none"
         if kind.causes.parts:
@@ -168,17 +168,17 @@ class CauseRules:
             wanted = f"{least if least == most else f'{least} to {most}'} of {allowed}" if most else "none"
         else:
             wanted = f"one on each node in its {kind.causes.each}"
-        return CauseFault(place, "causes", f"{kind.name} must have as causes {wanted}; it has {ids}")
+        return BrokenRule(place, "causes", f"{kind.name} must have as causes {wanted}; it has {ids}")
 
-    def _of_another_node(self, place: int, index: int, cause: int) -> CauseFault:
+    def _of_another_node(self, place: int, index: int, cause: int) -> BrokenRule:
         traces = self._traces
         text = (
             f"{traces.kinds[traces.kind[index]]} may be caused by a {traces.kinds[traces.kind[cause]]} of its own node "
             f"only; its cause {traces.id(cause)} is one of another"
         )
-        return CauseFault(place, "causes", text)
+        return BrokenRule(place, "causes", text)
 
-    def _misplaced(self, place: int, index: int, cause: int) -> CauseFault:
+    def _misplaced(self, place: int, index: int, cause: int) -> BrokenRule:
         traces, kind = self._traces, self._kinds[self._traces.kind[index]]
         cause_kind = traces.kinds[traces.kind[cause]]
         if (traces.kind[index], traces.kind[cause]) not in self._pairs:
@@ -186,25 +186,25 @@ class CauseRules:
             text = f"{kind.name} may be caused by {wanted}; its cause {traces.id(cause)} is {cause_kind}"
         else:
             text = f"{kind.name} is about another key than its cause {traces.id(cause)}, {cause_kind}"
-        return CauseFault(place, "causes", text)
+        return BrokenRule(place, "causes", text)
 
     def _contradicted(
         self, place: int, index: int, cause: int, field: str, record: Record, value: str | bool
-    ) -> CauseFault:
+    ) -> BrokenRule:
         traces = self._traces
         text = (
             f"{traces.kinds[traces.kind[index]]} says {field} {spelled(getattr(record, field))}, but its cause "
             f"{traces.id(cause)}, {traces.kinds[traces.kind[cause]]}, makes it {spelled(value)}"
         )
-        return CauseFault(place, "carries", text)
+        return BrokenRule(place, "carries", text)
 
-    def _named_twice(self, place: int, index: int, cause: int, first: int) -> CauseFault:
+    def _named_twice(self, place: int, index: int, cause: int, first: int) -> BrokenRule:
         traces = self._traces
         kind, cause_kind = traces.kinds[traces.kind[index]], traces.kinds[traces.kind[cause]]
         text = f"{kind} names {traces.id(cause)}, {cause_kind}, which {traces.id(first)}, {kind}, has named already"
-        return CauseFault(place, "causes", text)
+        return BrokenRule(place, "causes", text)
 
-    def _altered(self, place: int, index: int, cause: int, record: Record, cause_record: Record) -> CauseFault:
+    def _altered(self, place: int, index: int, cause: int, record: Record, cause_record: Record) -> BrokenRule:
         traces, kind = self._traces, self._kinds[self._traces.kind[index]]
         cause_kind = traces.kinds[traces.kind[cause]]
         differ = [
@@ -213,9 +213,9 @@ class CauseRules:
             for own, other in kind.causes.carries[cause_kind].items()
             if getattr(record, own) != getattr(cause_record, other)
         ]
-        return CauseFault(place, "carries", "; ".join(differ))
+        return BrokenRule(place, "carries", "; ".join(differ))
 
 
-def _part(kind: Kind, part: str) -> str:
+def _part(kind: EventKind, part: str) -> str:
     wanted = f"one of {', '.join(sorted(kind.causes.parts[part]))}"
     return f"{wanted} if it says {kind.causes.when[part]}" if part in kind.causes.when else wanted

@@ -18,7 +18,7 @@ from checker.errors import CannotCheck
 from checker.tla.literals import INTEGER_MAX
 from checker.trace import otlp
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
-from checker.trace.manifest import Kind, Manifest
+from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import Log, lookup, matches
 from checker.trace.order import Instant, are_vector_clocks, instant
 from checker.untrusted import is_truncated
@@ -37,7 +37,7 @@ class _Entry:
     line: int
     record: dict[str, Any]
     node: str | int = ONLY_NODE
-    kind: Kind | None = None
+    kind: EventKind | None = None
     causes: list["_Entry"] = field(default_factory=list)
 
     @property

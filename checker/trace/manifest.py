@@ -1,4 +1,4 @@
-"""The manifest: all that the checker knows about a spec and the traces that it judges.
+"""The manifest: all that the checker knows about a spec and the traces that it checks.
 
 A manifest is a TOML file beside the spec's modules; docs/reference/manifests.md lists its keys. It names the trace
 module, the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to
@@ -8,6 +8,7 @@ protocol.
 
 import dataclasses
 import inspect
+import re
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -19,7 +20,6 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.tla.libraries import COMMUNITY
 from checker.trace import otlp
-from checker.trace.manifest_faults import faults_of
 from checker.trace.mapping import Conjuncts, Field, Log, Observed, Order, Selector, Spec, Step, Transition, Where
 from checker.trace.slots import HashName
 
@@ -27,6 +27,7 @@ DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bo
 ParamDefault = Literal["all", "first", "majority", "none"]
 GENERATED_MODULE: Final = "TraceDriver"
 ANY_COUNT: Final = range(2**31)
+_NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
 class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -69,7 +70,7 @@ class Param(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     default: ParamDefault
 
 
-class Start(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class StartEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The event on the first line of every file, and its fields for the format's version and the nodes.
 
     The fields in `agreed` must be the same in all files. If they differ, the traces are from several systems, or from
@@ -127,7 +128,7 @@ class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class EventKind:
     """One kind of event: the operator that replays it, its fields with their domains, and what may cause it.
 
     `branches` are the enum and bool fields that distinguish the branches of its action, for coverage. `opens` are kinds
@@ -156,56 +157,15 @@ class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     by: str
 
 
-class Scans(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The events that show what replicas answered to lists, and had accepted by then (scans.py).
-
-    `answer` is the event of an answer. One of the `steps` is taken for each change of what a replica has accepted, and
-    `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are accepted
-    with the same value in the field `stamp`. `hash` is that of the slots and of the answers' digests.
-    """
-
-    answer: str
-    stamp: str
-    steps: tuple[str, ...]
-    lose: str
-    back: str
-    hash: HashName
-
-
-class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The events in a node's trace that account for its answers to clients (checker/history/amberio/served.py).
-
-    A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
-    field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
-    `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
-    writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
-    is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
-    Unless a path is deleted, it recognises the retry of a put for `remembered_writes` generations.
-    """
-
-    proposals: tuple[str, ...]
-    acknowledgement: str
-    known_by: str
-    read: str
-    reading: str
-    list: str | None = None
-    internal: str | None = None
-    acceptances: tuple[str, ...] = ()
-    archived: str | None = None
-    write_replicas: str = "write_replicas"
-    scans: Scans | None = None
-    remembered_writes: int = 0
-
-
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """A manifest that has been read and validated.
 
-    `history` names the model of the clients' histories, if any (checker/history/amberio/model.py). `explore` is the
+    `history` names the model of the clients' histories, if any, which alone reads `history_options`. `explore` is the
     module that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the
     spec's variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they
     serve explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC
-    sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces. With
+    sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that check the same traces. With
     `vary_fields`, an accepted run is replayed with other values, to find fields without effect
     (checker/replay/variation.py).
     """
@@ -216,15 +176,15 @@ class Manifest:
     trace_module: str
     split_by: str | None
     domains: Mapping[str, Domain]
-    kinds: Mapping[str, Kind]
+    kinds: Mapping[str, EventKind]
     ignored: frozenset[str]
-    start: Start | None
+    start: StartEvent | None
     stop: str | None
     durable: Durable | None
     params: Mapping[str, Param]
     canaries: tuple[Canary, ...]
     history: str | None
-    answers: Answers | None
+    history_options: Mapping[str, Any]
     explore: str | None
     state: Mapping[str, str]
     shapes: Mapping[str, str]
@@ -302,13 +262,13 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     fields: dict[str, str | Field] = {}
     schema: str | None = None
     ignored: tuple[str, ...] = ()
-    start: Start | None = None
+    start: StartEvent | None = None
     stop: str | None = None
     durable: Durable | None = None
     domain: dict[str, Domain] = {}
     param: dict[str, Param] = {}
     history: str | None = None
-    answers: Answers | None = None
+    history_options: dict[str, Any] = {}
     explore: str | None = None
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
@@ -360,13 +320,13 @@ def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
     tree = _tree(path)
     if isinstance(base := tree.get("extends"), str):
         tree = _merged(_tree(path.parent / base), tree)
-    _raise_any(path, _type_faults(tree))
+    _raise_any(path, _type_errors(tree))
     file = msgspec.convert(tree, _File)
     if (file.spec is None) == (file.trace_module is None):
         raise CannotCheck(f"{path}: give either trace_module, or [spec] to have the trace module generated")
-    faults: list[str] = []
+    errors: list[str] = []
     domains = {**BUILT_IN, **file.domain}
-    kinds = {name: _kind(name, kind, file, faults) for name, kind in file.event.items()}
+    kinds = {name: _kind(name, kind, file, errors) for name, kind in file.event.items()}
     manifest = Manifest(
         path=path,
         name=file.name,
@@ -382,7 +342,7 @@ def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
         params=file.param,
         canaries=file.canary,
         history=file.history,
-        answers=file.answers,
+        history_options=file.history_options,
         explore=file.explore,
         state=file.state,
         shapes=file.shape,
@@ -395,7 +355,7 @@ def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
         named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
         branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
     )
-    _raise_any(path, (*faults, *faults_of(manifest)))
+    _raise_any(path, (*errors, *_errors_of(manifest)))
     return _beside(manifest, [read(path.parent / other, libraries) for other in file.also])
 
 
@@ -415,13 +375,13 @@ def json_schema() -> dict[str, Any]:
     return schema
 
 
-def _raise_any(path: Path, faults: Iterable[str]) -> None:
-    if lines := [f"{path}: {fault}" for fault in faults]:
+def _raise_any(path: Path, errors: Iterable[str]) -> None:
+    if lines := [f"{path}: {error}" for error in errors]:
         raise CannotCheck("\n".join(lines))
 
 
-def _type_faults(tree: Mapping[str, object]) -> Iterator[str]:
-    """msgspec stops at the first fault, so each key, and each entry of a table of tables, is converted by itself."""
+def _type_errors(tree: Mapping[str, object]) -> Iterator[str]:
+    """msgspec stops at the first error, so each key, and each entry of a table of tables, is converted by itself."""
     fields = {field.name: field for field in msgspec.structs.fields(_File)}
     yield from (f"missing required field `{key}`" for key, each in fields.items() if each.required and key not in tree)
     for key, value in tree.items():
@@ -455,22 +415,22 @@ def _default_order(log: Log | None) -> Order:
     return Order("clock", "start") if log.format == "otlp" else Order("line")
 
 
-def _kind(name: str, kind: _KindFile, file: _File, faults: list[str]) -> Kind:
+def _kind(name: str, kind: _KindFile, file: _File, errors: list[str]) -> EventKind:
     given = [key for key in ("replay", "action", "steps", "snapshot") if getattr(kind, key)]
     if file.spec is None and given != ["replay"]:
-        faults.append(f"event.{name}: with trace_module, give `replay`; action, steps and snapshot need [spec]")
+        errors.append(f"event.{name}: with trace_module, give `replay`; action, steps and snapshot need [spec]")
     if file.spec is not None and (kind.replay or len(given) > 1):
-        faults.append(f"event.{name}: has {' and '.join(given)}; with [spec], give one of action, steps and snapshot")
+        errors.append(f"event.{name}: has {' and '.join(given)}; with [spec], give one of action, steps and snapshot")
     sources = {key: Field(each) if isinstance(each, str) else each for key, each in (file.fields | kind.fields).items()}
     steps = (
         [Step(kind.action)] if kind.action else [Step(each) if isinstance(each, str) else each for each in kind.steps]
     )
     unspecified: _CausesFile = {"any": file.spec is not None or file.log is not None}
-    return Kind(
+    return EventKind(
         name=name,
         replay=kind.replay or f"Replay_{name}",
         fields={key: source.domain for key, source in sources.items()},
-        causes=_causes(name, unspecified if kind.causes is None else kind.causes, faults),
+        causes=_causes(name, unspecified if kind.causes is None else kind.causes, errors),
         branches=kind.branches,
         sources=sources,
         selector=Selector(kind.names or (name,), kind.where, kind.joins, kind.join_by),
@@ -492,7 +452,7 @@ def _count(value: object) -> range:
             return range(0)
 
 
-def _causes(name: str, given: _CausesFile, faults: list[str]) -> Causes:
+def _causes(name: str, given: _CausesFile, errors: list[str]) -> Causes:
     carries: dict[str, Mapping[str, str]] = {}
     by_kind: dict[str, Mapping[str, str | bool]] = {}
     parts: dict[str, frozenset[str]] = {}
@@ -507,7 +467,7 @@ def _causes(name: str, given: _CausesFile, faults: list[str]) -> Causes:
             any_kind = value
         elif key == "count":
             if not (count := _count(value)):
-                faults.append(f"event.{name}.causes.count is {value!r}; give a number, or [least, most]")
+                errors.append(f"event.{name}.causes.count is {value!r}; give a number, or [least, most]")
         elif key == "each" and isinstance(value, str):
             each = value
         elif key == "by_kind" and isinstance(value, dict):
@@ -523,8 +483,136 @@ def _causes(name: str, given: _CausesFile, faults: list[str]) -> Causes:
         elif isinstance(value, dict):
             carries[key] = {field: other for field, other in value.items() if isinstance(other, str)}
         else:
-            faults.append(
+            errors.append(
                 f"event.{name}.causes.{key} is {value!r}; give count, each, any, parts, when, own, once, by_kind or "
                 "a kind with its equal fields"
             )
     return Causes(carries, by_kind, count, each, once, parts, when, own, any_kind)
+
+
+def _errors_of(manifest: Manifest) -> Iterator[str]:
+    """What types cannot express: names that must exist elsewhere, and keys that need each other. One line each."""
+    yield from _name_errors(manifest)
+    yield from _log_errors(manifest)
+    yield from _spec_errors(manifest)
+    for kind in manifest.kinds.values():
+        yield from _field_errors(manifest, kind)
+
+
+def _name_errors(manifest: Manifest) -> Iterator[str]:
+    for kind in manifest.kinds.values():
+        yield from _kind_errors(manifest, kind)
+    for canary in manifest.canaries:
+        if canary.event in manifest.kinds and canary.field == "node":
+            continue
+        if canary.event not in manifest.kinds or canary.field not in manifest.kinds[canary.event].fields:
+            yield f"canary: there is no field {canary.field!r} of an event {canary.event!r}"
+        elif _type_of(manifest, manifest.kinds[canary.event], canary.field) in ("set", "list"):
+            yield (f"canary: {canary.field!r} has several values at once; choose a field with a single value")
+    for name, param in manifest.params.items():
+        if param.domain not in manifest.domains:
+            yield f"param.{name}: there is no domain {param.domain!r}; declare it"
+    module = manifest.file(f"{manifest.trace_module}.tla")
+    for file in (module, manifest.trace_config) if manifest.spec is None else ():
+        if not file.is_file():
+            yield f"trace_module is {manifest.trace_module!r}, but there is no {file}"
+    for suffix in (".tla", ".cfg") if manifest.explore is not None else ():
+        file = manifest.file(f"{manifest.explore}{suffix}")
+        if not file.is_file():
+            yield f"explore is {manifest.explore!r}, but there is no {file}"
+
+
+def _kind_errors(manifest: Manifest, kind: EventKind) -> Iterator[str]:
+    for field, domain in kind.fields.items():
+        if domain not in manifest.domains:
+            yield f"event.{kind.name}.fields.{field}: there is no domain {domain!r}; declare it"
+    for field in kind.branches:
+        if _type_of(manifest, kind, field) not in ("enum", "bool"):
+            yield f"event.{kind.name}.branches: {field!r} is no enum or bool field of the event"
+    if kind.causes.each is not None and _type_of(manifest, kind, kind.causes.each) != "set":
+        yield (f"event.{kind.name}.causes.each: {kind.causes.each!r} is no set field of the event")
+    for cause, pairs in kind.causes.carries.items():
+        if cause not in manifest.kinds:
+            yield f"event.{kind.name}.causes: there is no event {cause!r}"
+            continue
+        for own, other in pairs.items():
+            if own not in {"node", *kind.fields} or other not in {"node", *manifest.kinds[cause].fields}:
+                yield (
+                    f"event.{kind.name}.causes.{cause}: {own!r} must be a field of {kind.name} and "
+                    f"{other!r} one of {cause}"
+                )
+    for own, values in kind.causes.by_kind.items():
+        if own not in kind.fields or not values.keys() <= kind.causes.carries.keys():
+            yield (
+                f"event.{kind.name}.causes.by_kind: {own!r} must be a field of {kind.name}, with a value "
+                f"for kinds that may be its cause: {', '.join(kind.causes.carries) or 'none'}"
+            )
+    named = kind.causes.own.union(*kind.causes.parts.values())
+    if not named <= kind.causes.carries.keys():
+        yield (
+            f"event.{kind.name}.causes: {', '.join(sorted(named - kind.causes.carries.keys()))} may be no "
+            "cause of it; name the kind with its equal fields"
+        )
+    for part, field in kind.causes.when.items():
+        if part not in kind.causes.parts or field not in kind.fields:
+            yield (f"event.{kind.name}.causes.when: {part!r} must be one of parts and {field!r} a field of {kind.name}")
+    for opened in kind.opens:
+        if opened not in manifest.kinds or opened == kind.name:
+            yield f"event.{kind.name}.opens: there is no other event {opened!r}"
+    if kind.opens_as is not None and not (kind.opens_as in manifest.kinds and manifest.kinds[kind.opens_as].opens):
+        yield f"event.{kind.name}.opens_as: {kind.opens_as!r} is no event that opens others"
+
+
+def _type_of(manifest: Manifest, kind: EventKind, field: str) -> DomainType | None:
+    domain = manifest.domains.get(kind.fields.get(field, ""))
+    return domain.type if domain else None
+
+
+def _field_errors(manifest: Manifest, kind: EventKind) -> Iterator[str]:
+    if not _NAME.fullmatch(kind.name):
+        yield f"event.{kind.name}: is not a TLA+ name; rename it, and put the log's name into `names`"
+    for name, source in kind.sources.items():
+        if not _NAME.fullmatch(name) or name in ("node", "event"):
+            yield f"event.{kind.name}.fields.{name}: is reserved or not a TLA+ name; rename it, and use `from`"
+        if source.optional and _type_of(manifest, kind, name) != "value":
+            yield f"event.{kind.name}.fields.{name}: only a domain of type value can be optional; give a default"
+
+
+def _log_errors(manifest: Manifest) -> Iterator[str]:
+    log, order = manifest.log, manifest.order
+    if (order.by in ("field", "clock")) != (order.field is not None):
+        yield f'order: by = "{order.by}" {"takes no" if order.field else "needs a"} field'
+    if order.by == "line" and log is None:
+        yield 'order: by = "line" needs [log], because traces have a file for each node'
+    for kind in manifest.kinds.values():
+        if log is None and (kind.selector.names != (kind.name,) or kind.selector.where or kind.selector.joins):
+            yield f"event.{kind.name}: names, where and joins need [log]"
+        if log is not None and (kind.opens or kind.everywhere):
+            yield f"event.{kind.name}: opens and everywhere cannot be used with [log]"
+    if log is None:
+        return
+    if log.cause and not log.id:
+        yield "log.cause: needs log.id, the field that causes refer to"
+    if not log.files.strip("./") or re.search(r"^/|[^/]\*\*|\*\*[^/]", log.files):
+        yield f'log.files is {log.files!r}; give a pattern relative to the run, such as "*.ndjson"'
+    if manifest.start or manifest.stop or manifest.durable:
+        yield "log: start, stop and durable are for the checker's own trace format; remove them"
+
+
+def _spec_errors(manifest: Manifest) -> Iterator[str]:
+    spec, kinds = manifest.spec, manifest.kinds.values()
+    if spec is None:
+        return
+    yield from (f"spec.initial: there is no event {name!r}" for name in spec.initial if name not in manifest.kinds)
+    for name in spec.model_values:
+        if not _NAME.fullmatch(name) or name in manifest.kinds:
+            yield f"spec.model_values: {name!r} is a kind of event or not a TLA+ name; leave it a string"
+    for name in spec.observe:
+        if not any(name in kind.fields for kind in kinds):
+            yield f"spec.observe: no event has a field {name!r}"
+    for kind in kinds:
+        steps = kind.transition.steps
+        if steps and steps[-1].repeat is not None:
+            yield f"event.{kind.name}.steps: the last step completes the event, so it cannot repeat"
+        if kind.transition.snapshot and manifest.params:
+            yield f"event.{kind.name}.snapshot: segments would disagree about [param]; use spec.constants"

@@ -2,7 +2,7 @@
 
 By default no clock is used. Which extension is taken makes no difference if the spec's unordered events commute; `seed`
 picks another one to test that. For logs that lack causes, the manifest's [order] picks one by line, field or clock.
-Real time between clients is not in this graph: it is judged on the clients' histories.
+Real time between clients is not in this graph: it is checked on the clients' histories.
 """
 
 import heapq

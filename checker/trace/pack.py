@@ -12,9 +12,9 @@ from typing import Any, Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.replay.behaviours import initial_events
+from checker.trace.behaviours import initial_events
 from checker.trace.load import Traces, spelled
-from checker.trace.manifest import Kind, Manifest, ParamDefault
+from checker.trace.manifest import EventKind, Manifest, ParamDefault
 from checker.trace.ordinals import Ordinals
 
 FIELD_TYPES: Final[Mapping[str, Any]] = {
@@ -33,7 +33,7 @@ FIELD_TYPES: Final[Mapping[str, Any]] = {
 Record = Any
 """A decoded line: a struct with the attribute `node` and the fields that the manifest names for its kind."""
 
-Row = list[int]
+PackedEvent = list[int]
 """One event's ordinals: its kind's number, its node's, and those of its fields in the manifest's order."""
 
 
@@ -51,7 +51,7 @@ class PackedTrace:
 
     key: int
     indices: "array[int]"
-    rows: list[Row]
+    rows: list[PackedEvent]
     params: dict[str, int]
     initial: int
 
@@ -76,7 +76,7 @@ class Packer:
             if name in manifest.kinds:
                 self._prepare(number, manifest.kinds[name])
 
-    def _prepare(self, number: int, kind: Kind) -> None:
+    def _prepare(self, number: int, kind: EventKind) -> None:
         domains = self.manifest.domains
         fields = [(field, FIELD_TYPES[domains[domain].type]) for field, domain in kind.fields.items()]
         struct = msgspec.defstruct(kind.name, [("node", str), *fields], gc=False)
@@ -115,7 +115,7 @@ class Packer:
         """The trace as ordinals. Raises CannotCheck, with file and line, for a value outside its domain."""
         kinds, fields, tables = self.traces.kind, self._fields, self._tables
         ignored = len(self.traces.kinds) - len(self.manifest.kinds) - 1
-        rows: list[Row] = []
+        rows: list[PackedEvent] = []
         try:
             self.ordinals.begin(self._values(indices, records))
             for index, record in zip(indices, records, strict=True):

@@ -9,7 +9,7 @@ import hashlib
 import random
 import sys
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, Final
 
 import msgspec
 import typer
@@ -22,7 +22,11 @@ FLUSH_LINES = 4096
 EVENTS_A_PATH = 200
 TAKEOVER_SHARE = 0.05
 READ_SHARE = 0.2
-OPERATIONS = (("put", "none"),) * 17 + (("put", "absent"), ("put", "exists"), ("delete", "none"))
+OPERATIONS: Final[tuple[tuple[OperationKind, str], ...]] = (("put", "none"),) * 17 + (
+    ("put", "absent"),
+    ("put", "exists"),
+    ("delete", "none"),
+)
 
 Ballot = list[int | str]
 _encode = msgspec.json.Encoder().encode

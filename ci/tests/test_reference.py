@@ -11,7 +11,7 @@ import checker.cli.exit_codes
 import checker.cli.main
 import tracegen.cli.exit_codes
 import tracegen.cli.main
-from checker.cli.exit_codes import ExitCodes
+from checker.cli.program import ExitCodes
 from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
 from tracegen.core.scenario import ClusterShape

@@ -18,7 +18,7 @@ from impl.protocol.membership import Membership
 
 
 class Epochs:
-    """The latest membership that this node knows, and how it spreads. Spec: Enter of spec/tla/Membership.tla.
+    """The latest membership that this node knows, and how it spreads. Spec: Enter of spec/membership/Membership.tla.
 
     A link carries the sender's membership ahead of the first frame that is sent in its epoch, and the receiver enters
     that epoch before it reads on (link.py). Seals keep the frames of a link complete and in order. So nothing passes

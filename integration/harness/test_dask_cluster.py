@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 import checker.cli.main
 import tracegen.cli.main
 from checker import dask_cluster
-from checker.dask_cluster import Call, connect
+from checker.dask_cluster import RemoteCall, connect
 from checker.errors import CannotCheck
 from checker.replay import replay
 from checker.tests.conftest import LockRun
@@ -129,7 +129,7 @@ def test_a_call_that_kills_every_worker_is_named_and_given_up(two_workers: Farm)
         connect(two_workers.address) as cluster,
         pytest.raises(CannotCheck, match="seeds 1 to 3: given up after 2 deaths of workers at tcp://"),
     ):
-        cluster.call(Call("seeds 1 to 3", os._exit, (1,)))
+        cluster.call(RemoteCall("seeds 1 to 3", os._exit, (1,)))
 
 
 def test_a_cluster_that_has_lost_all_workers_is_not_waited_for_for_ever(
@@ -139,7 +139,7 @@ def test_a_cluster_that_has_lost_all_workers_is_not_waited_for_for_ever(
     two_workers.kill("two")
     alone = f"the cluster at {two_workers.address} had no worker for 0.5 s"
     with connect(two_workers.address) as cluster, pytest.raises(CannotCheck, match=f"{alone} while it had seed 7;"):
-        cluster.call(Call("seed 7", os._exit, (1,)))
+        cluster.call(RemoteCall("seed 7", os._exit, (1,)))
     with pytest.raises(CannotCheck, match=f"{alone}; start some with `dask worker tcp:"), connect(two_workers.address):
         pass
 
@@ -150,7 +150,7 @@ def test_a_worker_with_other_code_is_refused_by_name(two_workers: Farm, monkeypa
         connect(two_workers.address) as cluster,
         pytest.raises(CannotCheck, match=r"the worker tcp://127\.0\.0\.1:\d+: runs another Amberio"),
     ):
-        cluster.call(Call("a sum", sum, ([1, 2],)))
+        cluster.call(RemoteCall("a sum", sum, ([1, 2],)))
 
 
 def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_workers: Farm) -> None:
@@ -158,7 +158,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_worker
         stopping = threading.Timer(0.5, cluster.stop)
         stopping.start()
         with pytest.raises(CannotCheck, match="under way"):
-            cluster.call(Call("a nap", time.sleep, (60,)))
+            cluster.call(RemoteCall("a nap", time.sleep, (60,)))
         stopping.join()
         wait_until(lambda: not two_workers.busy())
 
@@ -184,7 +184,7 @@ def test_a_scheduler_that_dies_ends_what_waits_for_it(tmp_path: Path) -> None:
         with connect(own.address) as cluster, pytest.raises(CannotCheck, match="is gone, and with it all"):
             killing = threading.Timer(0.5, own.scheduler.kill)
             killing.start()
-            cluster.call(Call("a nap", time.sleep, (60,)))
+            cluster.call(RemoteCall("a nap", time.sleep, (60,)))
 
 
 def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str]:

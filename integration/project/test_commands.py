@@ -53,7 +53,7 @@ ELSEWHERE = {
     "checker verify": "integration/project/test_tutorial.py",
     "checker new-spec": "checker/tests/test_new_spec.py",
     "checker history": "checker/tests/history/test_command.py",
-    "checker model": "checker/tests/test_model.py",
+    "checker model": "checker/tests/modelcheck/test_model.py",
     "tracegen sim --seeds": "tracegen/search/tests/test_seeds.py",
     "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
     "tracegen sim --target behaviours": "tracegen/systems/amberio/tests/sim/test_behaviours.py",

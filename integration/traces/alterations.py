@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from integration.traces.recombination import MANIFEST, Behaviour, Entry
+from integration.traces.recombination import MANIFEST, Behaviour, TraceEntry
 
 NOWHERE: Final = object()
 FRESH_ETAG: Final = "0" * 32
@@ -25,18 +25,18 @@ class Site:
     """A place for a corruption: one event of a behaviour."""
 
     behaviour: Behaviour
-    entry: Entry
+    entry: TraceEntry
 
     @property
     def fields(self) -> dict[str, Any]:
         return self.entry.fields
 
     @property
-    def before(self) -> list[Entry]:
+    def before(self) -> list[TraceEntry]:
         return self.behaviour.entries[: self.behaviour.entries.index(self.entry)]
 
     @property
-    def effects(self) -> list[Entry]:
+    def effects(self) -> list[TraceEntry]:
         return self.behaviour.effects(self.entry)
 
     def ballots(self) -> list[Any]:
@@ -314,7 +314,7 @@ def used_before(site: Site) -> Any:
 
 
 IS_SEEN_BY_ITS_ETAG: Final = "found.present = (found.etag # 0)"
-UNCONDITIONAL: Final = "condition = Unchanged(looked[n].found)"
+UNCONDITIONAL: Final = "condition = Unchanged(probed[n].found)"
 KNOWN: Final = 'by # "learned" => generation = knows[n]'
 FIRST: Final = 'by # "learned" => isFinalized = (generation = 1)'
 
@@ -426,7 +426,7 @@ ALTERATIONS: Final[list[Alteration]] = [
     *stated("Confirm", "was_archived", "was_finalized"),
     *(each.where(lambda site: site.fields["by"] != "probe") for each in carried("Confirm", "generation")),
     *(
-        Alteration("Confirm", "generation", f"by a look, {more:+}", plus("generation", more), KNOWN).where(
+        Alteration("Confirm", "generation", f"by a probe, {more:+}", plus("generation", more), KNOWN).where(
             with_fields(by="probe")
         )
         for more in (1, -1)

@@ -1,4 +1,4 @@
-"""Writes the whole corpus as one run, for `checker weaken`: corrupted traces, forgeries, and the honest ones.
+"""Writes the whole corpus as one run, for `checker weaken`: corrupted traces, forgeries, and the valid ones.
 
     python -m integration.traces.corpus runs/corpus
     checker weaken runs/corpus
@@ -15,10 +15,10 @@ from typing import Final
 from integration.traces.corruptions import SHORT, corpus
 from integration.traces.forgeries import CLUSTER, forgeries
 from integration.traces.healing_forgeries import healing_forgeries
-from integration.traces.healing_stories import healing_stories
+from integration.traces.healing_traces import healing_traces
 from integration.traces.recombination import WITH_KILLS, Behaviour, behaviours, run_of_simulator, write
-from integration.traces.stories import honest_stories
 from integration.traces.tiering_forgeries import tiering_forgeries
+from integration.traces.tiering_traces import tiering_traces
 
 SEED: Final = 3
 
@@ -27,11 +27,11 @@ def whole_corpus(folder: Path) -> Path:
     """Write the corpus into a run directory, which must not exist yet."""
     with tempfile.TemporaryDirectory(prefix="corpus-") as scratch:
         simulated = behaviours(run_of_simulator(Path(scratch) / "run", WITH_KILLS, seed=SEED))
-    sources = [*simulated, *(story.behaviour() for story in honest_stories())]
+    sources = [*simulated, *(trace.behaviour() for trace in tiering_traces())]
     copies: list[tuple[str, Behaviour]] = []
-    copies += [(f"honest {source.path}", source.copy()) for source in sources if len(source) <= SHORT]
+    copies += [(f"valid {source.path}", source.copy()) for source in sources if len(source) <= SHORT]
     copies += [(f"{number:03} {each.name}", each.behaviour) for number, each in enumerate(corpus(sources))]
-    copies += [(f"honest {story.path}", story.behaviour()) for story in healing_stories()]
+    copies += [(f"valid {trace.path}", trace.behaviour()) for trace in healing_traces()]
     forged = (*forgeries(simulated), *tiering_forgeries(), *healing_forgeries())
     copies += [(each.name, each.behaviour) for each in forged]
     return write(folder, copies, CLUSTER)

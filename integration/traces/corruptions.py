@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from checker.trace.load import spelled
 from integration.traces.alterations import ALTERATIONS, NOWHERE, Alteration, Site
-from integration.traces.recombination import MANIFEST, OF_A_LOST_DISK, OF_LEASES, Behaviour, Entry
+from integration.traces.recombination import MANIFEST, OF_A_LOST_DISK, OF_LEASES, Behaviour, TraceEntry
 
 SITES: Final = 2  # for each way to corrupt
 SHORT: Final = 150  # events; longer traces are used only if there is no other
@@ -46,7 +46,7 @@ class Corruption:
     field: str
     variant: str
     behaviour: Behaviour
-    at: list[Entry]
+    at: list[TraceEntry]
     rule: str = ""
     false: str = ""
     left: str | None = None
@@ -99,7 +99,7 @@ def altered(source: Behaviour, number: int, how: Alteration) -> Corruption | Non
     return corruption
 
 
-def _is_seen_before_acknowledged(behaviour: Behaviour, claim: Entry) -> bool:
+def _is_seen_before_acknowledged(behaviour: Behaviour, claim: TraceEntry) -> bool:
     """Does the claimant's own acceptor show its state next? Then that may contradict the claim before another does."""
     kinds = (other.kind for other in behaviour.later(claim) if other.kind in {*ACCEPTOR, "Acknowledge"})
     return next(kinds, None) in ACCEPTOR
@@ -175,7 +175,7 @@ def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None
     before = behaviour.entries[:number][::-1]
     may_cause = MANIFEST.kinds[entry.kind].causes.carries
 
-    def corruption(causes: list[Entry], rule: str, text: str) -> Corruption:
+    def corruption(causes: list[TraceEntry], rule: str, text: str) -> Corruption:
         entry.causes = causes
         return Corruption(entry.kind, "cause", variant, behaviour, [entry], rule, words=(f"{entry.kind} {text}",))
 
@@ -221,7 +221,7 @@ def moved(source: Behaviour, number: int) -> Corruption | None:
     return Corruption(entry.kind, "path", "another path", behaviour, at, ANY) if at else None
 
 
-def changes_acceptor(entry: Entry) -> bool:
+def changes_acceptor(entry: TraceEntry) -> bool:
     """Does it change the state that the acceptor's next event finds?"""
     match entry.kind:
         case "Promise" | "Claim" | "Adopt" | "Collect":
@@ -232,11 +232,11 @@ def changes_acceptor(entry: Entry) -> bool:
             return False
 
 
-def next_of_acceptor(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def next_of_acceptor(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     return next((other for other in behaviour.later(entry) if other.kind in ACCEPTOR), None)
 
 
-def raises(behaviour: Behaviour, entry: Entry) -> bool:
+def raises(behaviour: Behaviour, entry: TraceEntry) -> bool:
     """Is it a floor that the acceptor's next event finds, and that no earlier event can have left?"""
     if entry.kind != "Floor" or next_floor(behaviour, entry) is not None:
         return False
@@ -248,13 +248,13 @@ def raises(behaviour: Behaviour, entry: Entry) -> bool:
     return following is not None and following.fields.get("was_promised") == ballot and ballot not in known
 
 
-def next_floor(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def next_floor(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """The floor that the node reports before its acceptor's next event, if any."""
     found = next((other for other in behaviour.later(entry) if other.kind in ACCEPTOR or other.kind == "Floor"), None)
     return found if found is not None and found.kind == "Floor" else None
 
 
-def next_of_record(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def next_of_record(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     return next((other for other in behaviour.later(entry) if other.kind in RECORD), None)
 
 
@@ -305,9 +305,9 @@ def _made(sources: Sequence[Behaviour], kind: str, make: Make) -> Iterator[Corru
 def harmless(sources: Sequence[Behaviour]) -> list[tuple[str, Behaviour]]:
     """Changes that are no corruption, each with its name. The spec allows the result, so it must be accepted.
 
-    The spec does not miss an answer that is absent from the trace: a client that got an answer without an event is
-    judged by its history. A message may arrive twice and be refused twice; a report that no read counted has no effect;
-    two reports find the same state in either order.
+    The spec does not miss a response that is absent from the trace: a client that got a response without an event is
+    checked by its history. A message may arrive twice and be refused twice; a report that no read counted has no
+    effect; two reports find the same state in either order.
     """
     short = [source for source in sources if len(source) <= SHORT]
     found = [("as it was", source.copy()) for source in short[:: max(1, len(short) // 8)]]
@@ -330,7 +330,7 @@ def harmless(sources: Sequence[Behaviour]) -> list[tuple[str, Behaviour]]:
     return found
 
 
-def of_dependent_neighbours_swapped(sources: Sequence[Behaviour]) -> tuple[Behaviour, Entry, Entry]:
+def of_dependent_neighbours_swapped(sources: Sequence[Behaviour]) -> tuple[Behaviour, TraceEntry, TraceEntry]:
     """A behaviour in which an event comes before its own cause, on the same node; then the event, and its cause."""
     for source in sources:
         for number, entry in enumerate(source.entries):
@@ -359,6 +359,8 @@ def _without(source: Behaviour, number: int) -> Behaviour:
     return behaviour
 
 
-def _copy_of(entry: Entry) -> Entry:
+def _copy_of(entry: TraceEntry) -> TraceEntry:
     """A copy of the event, just after it."""
-    return Entry(entry.place + 0.5, entry.node, entry.incarnation, entry.kind, dict(entry.fields), list(entry.causes))
+    return TraceEntry(
+        entry.place + 0.5, entry.node, entry.incarnation, entry.kind, dict(entry.fields), list(entry.causes)
+    )

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from integration.traces.alterations import FRESH_ROUND, NODES
 from integration.traces.corruptions import ACCEPTOR
-from integration.traces.recombination import Behaviour, Entry
+from integration.traces.recombination import Behaviour, TraceEntry
 
 STRANGER: Final = "n4"
 """A node of the cluster that is not a replica of the path."""
@@ -31,7 +31,7 @@ class Forgery:
     behaviour: Behaviour
 
 
-Make = Callable[[Behaviour, Entry], Entry | None]
+Make = Callable[[Behaviour, TraceEntry], TraceEntry | None]
 """Changes a behaviour around one of its events, and returns the event that is now wrong."""
 
 
@@ -52,8 +52,8 @@ def _forged(sources: Sequence[Behaviour], name: str, operator: str, part: str, k
     raise AssertionError(f"no behaviour has room for a forgery: {name}")
 
 
-def _inserted(behaviour: Behaviour, place: float, like: Entry, kind: str, fields: dict[str, Any]) -> Entry:
-    entry = Entry(place, like.node, like.incarnation, kind, fields, list(like.causes))
+def _inserted(behaviour: Behaviour, place: float, like: TraceEntry, kind: str, fields: dict[str, Any]) -> TraceEntry:
+    entry = TraceEntry(place, like.node, like.incarnation, kind, fields, list(like.causes))
     behaviour.entries.append(entry)
     return entry
 
@@ -65,7 +65,7 @@ def _other(node: str) -> str:
 # -- acceptors that are not replicas -----------------------------------------------------------------------------------
 
 
-def of_a_stranger(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def of_a_stranger(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """The first thing that a replica did, done by a node that is not a replica."""
     if entry.fields["was_promised"] is not None or entry.fields["was_accepted"] is not None:
         return None
@@ -78,7 +78,7 @@ def of_a_stranger(behaviour: Behaviour, entry: Entry) -> Entry | None:
     return entry
 
 
-def for_no_ballot(behaviour: Behaviour, entry: Entry) -> Entry:
+def for_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A refusal by a node that is no replica and has promised nothing: only the null ballot does not exceed that."""
     entry.node, entry.incarnation = STRANGER, 1
     entry.fields |= {"step": "prepare", "ballot": None}
@@ -86,7 +86,7 @@ def for_no_ballot(behaviour: Behaviour, entry: Entry) -> Entry:
     return entry
 
 
-def below_its_promise(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def below_its_promise(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """A head accepted again, by an acceptor that has since promised a higher ballot, and records that promise."""
     following = next((other for other in behaviour.later(entry) if _promised(other) > entry.fields["ballot"]), None)
     if following is None:
@@ -95,30 +95,30 @@ def below_its_promise(behaviour: Behaviour, entry: Entry) -> Entry | None:
     return _inserted(behaviour, following.place - BETWEEN, entry, "Accept", fields)
 
 
-def of_what_is_not_promised(behaviour: Behaviour, entry: Entry) -> Entry:
+def of_what_is_not_promised(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A refusal to promise a ballot that is above everything promised."""
     entry.fields |= {"step": "prepare", "ballot": [FRESH_ROUND, entry.fields["ballot"][1]]}
     return entry
 
 
-def to_accept_what_is_promised(behaviour: Behaviour, entry: Entry) -> Entry:
+def to_accept_what_is_promised(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A refusal to accept at exactly the ballot that was promised."""
     entry.fields |= {"step": "accept", "ballot": entry.fields["was_promised"]}
     return entry
 
 
-def _promised(entry: Entry) -> Any:
+def _promised(entry: TraceEntry) -> Any:
     return entry.fields.get("was_promised") or []
 
 
-def _found(entry: Entry) -> dict[str, Any]:
+def _found(entry: TraceEntry) -> dict[str, Any]:
     return {name: value for name, value in entry.fields.items() if name.startswith("was_")}
 
 
 # -- claims ------------------------------------------------------------------------------------------------------------
 
 
-def of_a_read_that_asks_for_absence(behaviour: Behaviour, entry: Entry) -> Entry:
+def of_a_read_that_asks_for_absence(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     entry.fields |= {
         "operation": "read",
         "write_id": None,
@@ -131,17 +131,17 @@ def of_a_read_that_asks_for_absence(behaviour: Behaviour, entry: Entry) -> Entry
     return entry
 
 
-def not_lowest(behaviour: Behaviour, entry: Entry) -> Entry:
+def not_lowest(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     entry.fields |= {"ballot": [1, entry.node], "next": None}
     return entry
 
 
-def promising_what_is_anothers(behaviour: Behaviour, entry: Entry) -> Entry:
+def promising_what_is_anothers(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     entry.fields["next"] = [FRESH_ROUND, _other(entry.node)]
     return entry
 
 
-def again(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def again(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """A second claim, which records correctly that this acceptor has done something before."""
     following = next((other for other in behaviour.later(entry) if other.kind in ACCEPTOR), None)
     if following is None or following.kind == "Restart":
@@ -150,7 +150,7 @@ def again(behaviour: Behaviour, entry: Entry) -> Entry | None:
     return _inserted(behaviour, following.place - BETWEEN, entry, "Claim", fields)
 
 
-def by_another_replica(behaviour: Behaviour, entry: Entry) -> Entry:
+def by_another_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A claim before everything else, at its lowest ballot, by a replica that is not the preferred one."""
     claim = _inserted(behaviour, behaviour.entries[0].place - 1, entry, "Claim", dict(entry.fields))
     claim.node = _other(entry.node)
@@ -161,13 +161,13 @@ def by_another_replica(behaviour: Behaviour, entry: Entry) -> Entry:
 # -- proposals ---------------------------------------------------------------------------------------------------------
 
 
-def twice(behaviour: Behaviour, entry: Entry) -> Entry:
+def twice(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A proposal that reserves no ballot for later, and another one at the same ballot."""
     entry.fields["next"] = None
     return _inserted(behaviour, entry.place + BETWEEN, entry, "Propose", dict(entry.fields))
 
 
-def at_no_ballot(behaviour: Behaviour, entry: Entry) -> Entry:
+def at_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A proposal before any prepare: no replica has promised anything, and that is what it counts."""
     named = ("replicas", "preferred", "write_quorum", "was_promised", "was_accepted")
     fields = {name: value for name, value in entry.fields.items() if name not in named}
@@ -175,7 +175,7 @@ def at_no_ballot(behaviour: Behaviour, entry: Entry) -> Entry:
     return _inserted(behaviour, behaviour.entries[0].place - 1, entry, "Propose", fields)
 
 
-def of_promises_before_a_restart(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def of_promises_before_a_restart(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """A proposal that counts promises made to a process that has died since."""
     found = _acceptor(behaviour, entry)
     if found is None:
@@ -185,7 +185,7 @@ def of_promises_before_a_restart(behaviour: Behaviour, entry: Entry) -> Entry | 
     return entry
 
 
-def _acceptor(behaviour: Behaviour, until: Entry) -> dict[str, Any] | None:
+def _acceptor(behaviour: Behaviour, until: TraceEntry) -> dict[str, Any] | None:
     """What a restart of this event's node would read from disk right before it; None if that is not simple to tell."""
     state: dict[str, Any] = {
         "promised": None,
@@ -195,7 +195,7 @@ def _acceptor(behaviour: Behaviour, until: Entry) -> dict[str, Any] | None:
         "deleted": False,
         "versions": [],
         "archived": 0,
-        "settled": False,
+        "finalized": False,
     }
     for entry in behaviour.entries[: behaviour.entries.index(until)]:
         if entry.node == until.node and entry.kind in ("Collect", "Floor"):
@@ -215,7 +215,7 @@ def _acceptor(behaviour: Behaviour, until: Entry) -> dict[str, Any] | None:
 # -- answers -----------------------------------------------------------------------------------------------------------
 
 
-def by_who_only_found_it(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def by_who_only_found_it(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """An acknowledgement of another coordinator's proposal, by a node that a quorum told of having accepted it."""
     found = {tuple(cause.fields.get("was_accepted") or ()) for cause in entry.causes if cause.kind == "Promise"}
     ballot = list(found.pop()) if len(found) == 1 else []
@@ -230,7 +230,7 @@ def by_who_only_found_it(behaviour: Behaviour, entry: Entry) -> Entry | None:
     return _inserted(behaviour, entry.place - BETWEEN, entry, "Acknowledge", fields)
 
 
-def of_what_was_not_reported(behaviour: Behaviour, entry: Entry) -> Entry | None:
+def of_what_was_not_reported(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """A read that answers with another, earlier head, and records that head's ballot and generation."""
     before = behaviour.entries[: behaviour.entries.index(entry)]
     reported = {tuple(cause.fields["was_accepted"] or ()) for cause in before if cause.kind == "Report"}
@@ -241,7 +241,7 @@ def of_what_was_not_reported(behaviour: Behaviour, entry: Entry) -> Entry | None
     return None
 
 
-def _proposal(behaviour: Behaviour, ballot: Any) -> Entry:
+def _proposal(behaviour: Behaviour, ballot: Any) -> TraceEntry:
     return next(
         entry for entry in behaviour.entries if entry.kind in ("Propose", "Claim") and entry.fields["ballot"] == ballot
     )

@@ -1,4 +1,4 @@
-"""Stories of healing that end with a false event, which only one condition rejects, like those in forgeries.py.
+"""Traces of healing that end with a false event, which only one condition rejects, like those in forgeries.py.
 
 They are for the replay alone, not for the rules on causes: each event has the one before it as its cause, so that the
 false one comes last in every order.
@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import Any, Final
 
 from integration.traces.forgeries import STRANGER, Forgery
-from integration.traces.healing_stories import GATHERING, LATE_ROUND, LOST, OTHERS, HealingStory
-from integration.traces.stories import A, B
+from integration.traces.healing_traces import GATHERING, LATE_ROUND, LOST, OTHERS, HealingBuilder
+from integration.traces.tiering_traces import A, B
 
-Script = Callable[[HealingStory], object]
+Script = Callable[[HealingBuilder], object]
 _FORGERIES: Final[list[tuple[str, str, str, Script]]] = []
 _FALSE_REJOINS: Final = {
     "counted": [],
@@ -28,18 +28,18 @@ _FALSE_REJOINS: Final = {
 
 
 def healing_forgeries() -> list[Forgery]:
-    """One for each condition that the honest stories do not need. `part` is how the condition begins."""
+    """One for each condition that the valid traces do not need. `part` is how the condition begins."""
     rejoins = [
         (f"a rejoin with false {field}", "ReplayRejoin", f"Rejoin_{field}(e)", partial(_rejoin, {field: value}))
         for field, value in _FALSE_REJOINS.items()
     ]
     found = []
     for name, operator, part, script in (*_FORGERIES, *rejoins):
-        story = HealingStory(name)
-        script(story)
-        for before, entry in pairwise(story.entries):
+        trace = HealingBuilder(name)
+        script(trace)
+        for before, entry in pairwise(trace.entries):
             entry.place, entry.causes = before.place + 1, [before]
-        found.append(Forgery(name, operator, part, story.behaviour()))
+        found.append(Forgery(name, operator, part, trace.behaviour()))
     return found
 
 
@@ -52,293 +52,293 @@ def _against(operator: str, part: str) -> Callable[[Script], Script]:
 
 
 @contextmanager
-def _before_the_last_event(story: HealingStory) -> Iterator[None]:
-    last = story.entries.pop()
+def _before_the_last_event(trace: HealingBuilder) -> Iterator[None]:
+    last = trace.entries.pop()
     yield
-    story.entries.append(last)
+    trace.entries.append(last)
 
 
-def _rejoin(instead: dict[str, Any], story: HealingStory) -> None:
-    story.write(A)
-    story.rejoin(story.prepare(), **instead)
+def _rejoin(instead: dict[str, Any], trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.rejoin(trace.prepare(), **instead)
 
 
 # -- catching up and forgetting ----------------------------------------------------------------------------------------
 
 
 @_against("Adopt", "MayVote(r)")
-def an_adoption_by_a_stranger(story: HealingStory) -> None:
-    story.write(A)
-    story.adopt(STRANGER, story.report("n1"))
+def an_adoption_by_a_stranger(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.adopt(STRANGER, trace.report("n1"))
 
 
 @_against("Adopt", "promised[r] <= b")
-def an_adoption_below_the_promise(story: HealingStory) -> None:
-    story.write(A, on=OTHERS)
-    story.prepare(by=[LOST])
-    story.adopt(LOST, story.report("n1"))
+def an_adoption_below_the_promise(trace: HealingBuilder) -> None:
+    trace.write(A, on=OTHERS)
+    trace.prepare(by=[LOST])
+    trace.adopt(LOST, trace.report("n1"))
 
 
 @_against("Collect", "b # None")
-def a_collection_of_nothing(story: HealingStory) -> None:
-    story.prepare()
-    story.collect("n1", is_tiered=False)
+def a_collection_of_nothing(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.collect("n1", is_tiered=False)
 
 
 @_against("Collect", "head[r].versions")
-def a_collection_of_a_live_object(story: HealingStory) -> None:
-    story.write(A)
-    story.collect("n1", is_tiered=False)
+def a_collection_of_a_live_object(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.collect("n1", is_tiered=False)
 
 
 @_against("Collect", "\\A s")
-def a_collection_while_a_replica_has_the_object(story: HealingStory) -> None:
-    story.write(A)
-    story.write(None, on=OTHERS)
-    story.collect("n1", is_tiered=False)
+def a_collection_while_a_replica_has_the_object(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.write(None, on=OTHERS)
+    trace.collect("n1", is_tiered=False)
 
 
 @_against("Floor", "MayVote(r)")
-def a_floor_at_a_stranger(story: HealingStory) -> None:
-    story.prepare()
-    story.floor(STRANGER, [1, "n1"], 1)
+def a_floor_at_a_stranger(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.floor(STRANGER, [1, "n1"], 1)
 
 
 @_against("Floor", "b # None")
-def a_floor_at_no_ballot(story: HealingStory) -> None:
-    story.prepare()
-    story.floor(LOST, None, 1)
+def a_floor_at_no_ballot(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.floor(LOST, None, 1)
 
 
 # -- what is lost with a disk ------------------------------------------------------------------------------------------
 
 
 @_against("Prepare", "b \\notin")
-def a_ballot_of_an_earlier_life(story: HealingStory) -> None:
-    story.write(A)
-    story.write(B)
-    story.meet(story.lose("n1"))
-    story.prepare("n1", by=[], round=1)
+def a_ballot_of_an_earlier_disk_generation(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.write(B)
+    trace.fence_disk(trace.lose("n1"))
+    trace.prepare("n1", by=[], round=1)
 
 
 @_against("Prepare", "disk[c].behind")
-def a_prepare_before_all_know_of_the_loss(story: HealingStory) -> None:
-    story.meet(story.lose(), by=OTHERS)
-    story.prepare(by=[])
+def a_prepare_before_all_know_of_the_loss(trace: HealingBuilder) -> None:
+    trace.fence_disk(trace.lose(), by=OTHERS)
+    trace.prepare(by=[])
 
 
-@_against("Claim", "disk[c].life")
-def a_claim_on_a_new_disk(story: HealingStory) -> None:
-    story.lose("n1")
-    story.write(A, on=("n1",))
-    story.entries.pop()  # the acknowledgement
+@_against("Claim", "disk[c].generation")
+def a_claim_on_a_new_disk(trace: HealingBuilder) -> None:
+    trace.lose("n1")
+    trace.write(A, on=("n1",))
+    trace.entries.pop()  # the acknowledgement
 
 
 @_against("Lose", "head'")
-def an_eviction_from_an_empty_disk(story: HealingStory) -> None:
-    _, confirm = story.archive(story.write(A))
-    story.lose()
-    story.confirm(LOST, confirm)
-    story.evict(LOST, generation=1, was_generation=1)
+def an_eviction_from_an_empty_disk(trace: HealingBuilder) -> None:
+    _, confirm = trace.archive(trace.write(A))
+    trace.lose()
+    trace.confirm(LOST, confirm)
+    trace.evict(LOST, generation=1, was_generation=1)
 
 
 @_against("Lose", "used'")
-def a_rejoin_at_a_ballot_from_before_the_loss(story: HealingStory) -> None:
-    story.write(A)
-    story.prepare(by=[])
-    prepare = story.entries[-1]
-    story.replace_disk()
-    story.rejoin(story.promise(prepare, OTHERS))
+def a_rejoin_at_a_ballot_from_before_the_loss(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.prepare(by=[])
+    prepare = trace.entries[-1]
+    trace.replace_disk()
+    trace.rejoin(trace.promise(prepare, OTHERS))
 
 
 @_against("Lose", "reply'")
-def an_acknowledgement_from_before_the_loss(story: HealingStory) -> None:
-    story.write(A)
-    with _before_the_last_event(story):
-        story.lose("n1")
+def an_acknowledgement_from_before_the_loss(trace: HealingBuilder) -> None:
+    trace.write(A)
+    with _before_the_last_event(trace):
+        trace.lose("n1")
 
 
-@_against("ForgetAll", "looked'")
-def a_look_from_before_the_loss(story: HealingStory) -> None:
-    story.request("n1", story.write(A))
-    with _before_the_last_event(story):
-        story.lose("n1")
+@_against("ForgetAll", "probed'")
+def a_probe_from_before_the_loss(trace: HealingBuilder) -> None:
+    trace.request("n1", trace.write(A))
+    with _before_the_last_event(trace):
+        trace.lose("n1")
 
 
 @_against("ForgetAll", "shipping'")
-def a_request_from_before_the_loss(story: HealingStory) -> None:
-    ship = story.request("n1", story.write(A))
-    story.lose("n1")
-    story.shipped(ship)
+def a_request_from_before_the_loss(trace: HealingBuilder) -> None:
+    ship = trace.request("n1", trace.write(A))
+    trace.lose("n1")
+    trace.shipped(ship)
 
 
 @_against("ForgetAll", "knows'")
-def a_record_from_before_the_loss(story: HealingStory) -> None:
-    story.archive(story.write(A))
-    with _before_the_last_event(story):
-        story.lose("n1")
+def a_record_from_before_the_loss(trace: HealingBuilder) -> None:
+    trace.archive(trace.write(A))
+    with _before_the_last_event(trace):
+        trace.lose("n1")
 
 
 @_against("FenceDisk", "c # n")
-def a_node_that_learns_of_its_own_loss(story: HealingStory) -> None:
-    story.prepare()
-    story.add(LOST, "FenceDisk", story.lose(), of=LOST)
+def a_node_that_learns_of_its_own_loss(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.add(LOST, "FenceDisk", trace.lose(), of=LOST)
 
 
 @_against("FenceDisk", "reply'")
-def an_acknowledgement_that_counts_a_lost_vote(story: HealingStory) -> None:
-    story.write(A, on=("n1", LOST))
-    with _before_the_last_event(story):
-        story.meet(story.lose())
+def an_acknowledgement_that_counts_a_lost_vote(trace: HealingBuilder) -> None:
+    trace.write(A, on=("n1", LOST))
+    with _before_the_last_event(trace):
+        trace.fence_disk(trace.lose())
 
 
 @_against("Read", "report.epoch")
-def a_read_that_counts_a_lost_vote(story: HealingStory) -> None:
-    story.write(A, on=("n1", LOST))
-    story.read("n1")
-    with _before_the_last_event(story):
-        story.replace_disk()
+def a_read_that_counts_a_lost_vote(trace: HealingBuilder) -> None:
+    trace.write(A, on=("n1", LOST))
+    trace.read("n1")
+    with _before_the_last_event(trace):
+        trace.replace_disk()
 
 
 # -- coming back with nothing ------------------------------------------------------------------------------------------
 
 
 @_against("ReplayGather", "Gather_counted(e)")
-def a_gathering_that_miscounts(story: HealingStory) -> None:
-    story.prepare()
-    story.gather(story.meet(story.lose()), counted=list(OTHERS))
+def a_gathering_that_miscounts(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.gather(trace.fence_disk(trace.lose()), counted=list(OTHERS))
 
 
 @_against("Gather", "FencedByAll(n)")
-def a_gathering_before_all_know_of_the_loss(story: HealingStory) -> None:
-    story.prepare()
-    story.gather(story.meet(story.lose(), by=OTHERS))
+def a_gathering_before_all_know_of_the_loss(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.gather(trace.fence_disk(trace.lose(), by=OTHERS))
 
 
 @_against("Gather", "q \\notin")
-def a_gathering_with_the_id_of_an_old_read(story: HealingStory) -> None:
-    story.prepare()
-    story.report("n1", GATHERING)
-    story.replace_disk()
+def a_gathering_with_the_id_of_an_old_read(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.report("n1", GATHERING)
+    trace.replace_disk()
 
 
 @_against("Back", "FencedByAll(n)")
-def back_before_all_know_of_the_loss(story: HealingStory) -> None:
-    story.prepare()
-    story.lose()
-    story.back([story.report(node, GATHERING) for node in OTHERS])
+def back_before_all_know_of_the_loss(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.lose()
+    trace.back([trace.report(node, GATHERING) for node in OTHERS])
 
 
 @_against("Back", "n \\in group.replicas => q")
-def back_without_having_asked(story: HealingStory) -> None:
-    story.prepare()
-    story.back(story.tell(story.replace_disk()), read="another")
+def back_without_having_asked(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.back(trace.notify(trace.replace_disk()), read="another")
 
 
 @_against("Back", "n \\in group.replicas => counted")
-def back_with_an_answer_that_never_came(story: HealingStory) -> None:
-    story.prepare()
-    story.back(story.tell(story.replace_disk(), by=["n1"]), counted=list(OTHERS))
+def back_with_a_response_that_never_came(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.back(trace.notify(trace.replace_disk(), by=["n1"]), counted=list(OTHERS))
 
 
 @_against("Back", "n \\in group.replicas => Cardinality")
-def back_with_too_few_responses(story: HealingStory) -> None:
-    story.prepare()
-    story.back(story.tell(story.replace_disk(), by=["n1"]))
+def back_with_too_few_responses(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.back(trace.notify(trace.replace_disk(), by=["n1"]))
 
 
 @_against("Back", "n \\in group.replicas => \\A")
-def back_without_what_the_others_have(story: HealingStory) -> None:
-    story.write(A)
-    story.back(story.tell(story.replace_disk()))
+def back_without_what_the_others_have(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.back(trace.notify(trace.replace_disk()))
 
 
 @_against("Back", "head'")
-def fewer_generations_than_were_taken_over(story: HealingStory) -> None:
-    story.prepare()
-    story.floor("n1", [LATE_ROUND, LOST], 2)
-    story.back(story.tell(story.replace_disk()))
-    story.floor(LOST, [LATE_ROUND, LOST], 1)
+def fewer_generations_than_were_taken_over(trace: HealingBuilder) -> None:
+    trace.prepare()
+    trace.floor("n1", [LATE_ROUND, LOST], 2)
+    trace.back(trace.notify(trace.replace_disk()))
+    trace.floor(LOST, [LATE_ROUND, LOST], 1)
 
 
 # -- taking over a head ------------------------------------------------------------------------------------------------
 
 
 @_against("Rejoin", "r \\in")
-def a_rejoin_by_a_stranger(story: HealingStory) -> None:
-    story.write(A)
-    story.rejoin(story.prepare(STRANGER))
+def a_rejoin_by_a_stranger(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.rejoin(trace.prepare(STRANGER))
 
 
 @_against("Rejoin", "b = used[r]")
-def a_rejoin_at_an_abandoned_ballot(story: HealingStory) -> None:
-    story.write(A)
-    promises = story.prepare()
-    story.prepare(by=[], round=LATE_ROUND + 1)
-    story.rejoin(promises)
+def a_rejoin_at_an_abandoned_ballot(trace: HealingBuilder) -> None:
+    trace.write(A)
+    promises = trace.prepare()
+    trace.prepare(by=[], round=LATE_ROUND + 1)
+    trace.rejoin(promises)
 
 
 @_against("Rejoin", "b > promised[r]")
-def a_rejoin_below_the_promise(story: HealingStory) -> None:
-    story.write(A)
-    story.prepare("n1", by=[LOST], round=LATE_ROUND + 1)
-    story.rejoin(story.prepare())
+def a_rejoin_below_the_promise(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.prepare("n1", by=[LOST], round=LATE_ROUND + 1)
+    trace.rejoin(trace.prepare())
 
 
 @_against("Rejoin", "b \\notin")
-def a_rejoin_at_the_ballot_of_a_proposal(story: HealingStory) -> None:
-    story.write(A)
-    claim = story.entries[0]
-    promises = story.prepare()
+def a_rejoin_at_the_ballot_of_a_proposal(trace: HealingBuilder) -> None:
+    trace.write(A)
+    claim = trace.entries[0]
+    promises = trace.prepare()
     retry = {"ballot": [LATE_ROUND, LOST], "next": None, "outcome": "replayed", "was_generation": 1}
-    story.add(LOST, "Propose", **claim.fields | retry, counted=list(OTHERS))
-    story.rejoin(promises)
+    trace.add(LOST, "Propose", **claim.fields | retry, counted=list(OTHERS))
+    trace.rejoin(promises)
 
 
 @_against("Rejoin", "Cardinality")
-def a_rejoin_with_too_few_promises(story: HealingStory) -> None:
-    story.write(A)
-    story.rejoin(story.prepare(by=["n1"]), accepted=[LATE_ROUND, LOST])
+def a_rejoin_with_too_few_promises(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.rejoin(trace.prepare(by=["n1"]), accepted=[LATE_ROUND, LOST])
 
 
 @_against("Rejoin", "\\A s")
-def a_rejoin_with_a_promise_that_never_came(story: HealingStory) -> None:
-    story.write(A)
-    story.rejoin(story.prepare(by=["n1"]), accepted=[LATE_ROUND, LOST], counted=list(OTHERS))
+def a_rejoin_with_a_promise_that_never_came(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.rejoin(trace.prepare(by=["n1"]), accepted=[LATE_ROUND, LOST], counted=list(OTHERS))
 
 
 # -- read leases
 
 
 @_against("ReplayClaim", "MayChange")
-def a_claim_under_a_lease(story: HealingStory) -> None:
-    story.add("n1", "Grant", holder="n2")
-    story.write(A)
-    del story.entries[2:]
+def a_claim_under_a_lease(trace: HealingBuilder) -> None:
+    trace.add("n1", "Grant", holder="n2")
+    trace.write(A)
+    del trace.entries[2:]
 
 
 @_against("ReplayAccept", "MayChange")
-def an_acceptance_under_a_lease(story: HealingStory) -> None:
-    story.add(LOST, "Grant", holder="n2")
-    story.entries.remove(story.write(A))
+def an_acceptance_under_a_lease(trace: HealingBuilder) -> None:
+    trace.add(LOST, "Grant", holder="n2")
+    trace.entries.remove(trace.write(A))
 
 
 @_against("ReplayAdopt", "MayChange")
-def an_adoption_under_a_lease(story: HealingStory) -> None:
-    story.write(A, on=OTHERS)
-    story.add(LOST, "Grant", holder="n2")
-    story.adopt(LOST, story.report("n1"))
+def an_adoption_under_a_lease(trace: HealingBuilder) -> None:
+    trace.write(A, on=OTHERS)
+    trace.add(LOST, "Grant", holder="n2")
+    trace.adopt(LOST, trace.report("n1"))
 
 
 @_against("ReplayRejoin", "MayChange")
-def a_rejoin_under_a_lease(story: HealingStory) -> None:
-    story.write(A)
-    story.add(LOST, "Grant", holder="n2")
-    story.rejoin(story.prepare())
+def a_rejoin_under_a_lease(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.add(LOST, "Grant", holder="n2")
+    trace.rejoin(trace.prepare())
 
 
 @_against("Recall", "Holders")
-def a_recall_that_does_not_wait_for_a_holder(story: HealingStory) -> None:
-    story.write(A)
-    story.add("n1", "Grant", holder="n2")
-    story.add("n1", "Recall", released=["n1", "n3"], waited_ms=1099)
+def a_recall_that_does_not_wait_for_a_holder(trace: HealingBuilder) -> None:
+    trace.write(A)
+    trace.add("n1", "Grant", holder="n2")
+    trace.add("n1", "Recall", released=["n1", "n3"], waited_ms=1099)

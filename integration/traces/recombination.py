@@ -2,7 +2,7 @@
 
 A `Behaviour` is what happened to one path of a real run: events in one linear extension of their causal order, with
 their causes as references. Tests change copies of it. `write` makes one run directory from many copies, which `checker`
-then judges like any run, in one or two JVMs. So a corpus of hundreds of corrupted traces takes only seconds.
+then checks like any run, in one or two JVMs. So a corpus of hundreds of corrupted traces takes only seconds.
 """
 
 import json
@@ -33,14 +33,14 @@ BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec/register/manifest.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "FenceDisk", "Gather", "Notify", "Rejoin", "Back"))
 OF_LEASES: Final = frozenset(("Grant", "Recall"))
-"""Only buckets have these, and most changes of them are honest, too. healing_forgeries.py breaks each rule."""
+"""Only buckets have these, and most changes of them are valid, too. healing_forgeries.py breaks each rule."""
 """Events that occur only in runs that lose a disk, or a row of one."""
 
 Fields = dict[str, Any]
 
 
 @dataclass(eq=False, slots=True)
-class Entry:
+class TraceEntry:
     """One event of a behaviour. `place` orders the events of all copies, so that the files they share stay acyclic."""
 
     place: float
@@ -48,7 +48,7 @@ class Entry:
     incarnation: int
     kind: str
     fields: Fields
-    causes: list["Entry"] = field(default_factory=list)
+    causes: list["TraceEntry"] = field(default_factory=list)
     id: str = ""
     """The event's id: in the original run, and after `write` in the run that was written."""
 
@@ -56,7 +56,7 @@ class Entry:
 class Behaviour:
     """The events of one path, in the order of their places."""
 
-    def __init__(self, path: str, entries: list[Entry]) -> None:
+    def __init__(self, path: str, entries: list[TraceEntry]) -> None:
         self.path = path
         self.entries = entries
 
@@ -66,7 +66,7 @@ class Behaviour:
     def copy(self) -> "Behaviour":
         """A copy with its own entries."""
         copies = {
-            id(old): Entry(old.place, old.node, old.incarnation, old.kind, dict(old.fields), [], old.id)
+            id(old): TraceEntry(old.place, old.node, old.incarnation, old.kind, dict(old.fields), [], old.id)
             for old in self.entries
         }
         for old in self.entries:
@@ -77,19 +77,19 @@ class Behaviour:
         """The positions of the events of a kind."""
         return [number for number, entry in enumerate(self.entries) if entry.kind == kind]
 
-    def effects(self, entry: Entry) -> list[Entry]:
+    def effects(self, entry: TraceEntry) -> list[TraceEntry]:
         """The events that name this one as a cause, in order. Call this before the causes are changed."""
         return self._effects.get(id(entry), [])
 
     @cached_property
-    def _effects(self) -> dict[int, list[Entry]]:
-        found: dict[int, list[Entry]] = {}
+    def _effects(self) -> dict[int, list[TraceEntry]]:
+        found: dict[int, list[TraceEntry]] = {}
         for entry in self.entries:
             for cause in entry.causes:
                 found.setdefault(id(cause), []).append(entry)
         return found
 
-    def later(self, entry: Entry) -> Iterator[Entry]:
+    def later(self, entry: TraceEntry) -> Iterator[TraceEntry]:
         """The same node's events after this one."""
         for other in self.entries[self.entries.index(entry) + 1 :]:
             if other.node == entry.node:
@@ -109,15 +109,15 @@ def behaviours(run: Path, *, later: int = 0, first_incarnation: int = 1) -> list
     Copies from several runs can be combined if each run is `later` than the one before, and no incarnation is reused.
     """
     traces = load(run, MANIFEST)
-    entries: dict[int, Entry] = {}
-    paths: dict[str, list[Entry]] = {}
+    entries: dict[int, TraceEntry] = {}
+    paths: dict[str, list[TraceEntry]] = {}
     for place, index in enumerate(linear_extension(traces)):
         event = traces.event(index)
         if not event.key:
             continue
         own = {name: value for name, value in event.fields.items() if name not in (MANIFEST.split_by, "commit")}
         incarnation = event.incarnation + first_incarnation - 1
-        entry = Entry(place + later * LATER, event.node, incarnation, event.kind, own, [], event.id)
+        entry = TraceEntry(place + later * LATER, event.node, incarnation, event.kind, own, [], event.id)
         entry.causes = [entries[cause] for cause in traces.causes_of(index)]
         entries[index] = entry
         paths.setdefault(event.key, []).append(entry)
@@ -126,7 +126,7 @@ def behaviours(run: Path, *, later: int = 0, first_incarnation: int = 1) -> list
 
 def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence[str] = ("n1", "n2", "n3")) -> Path:
     """Write a run directory in which each copy happened to the path paired with it; entries get new ids."""
-    files: dict[tuple[str, int], list[tuple[float, int, str, Entry]]] = {}
+    files: dict[tuple[str, int], list[tuple[float, int, str, TraceEntry]]] = {}
     for number, (path, behaviour) in enumerate(copies):
         for entry in behaviour.entries:
             own = path + str(entry.fields.get(MANIFEST.split_by, ""))  # an event may have been moved to another path
@@ -155,7 +155,7 @@ def _about(path: str, kind: str) -> Fields:
     return {"path": path}
 
 
-def _own(entry: Entry) -> Fields:
+def _own(entry: TraceEntry) -> Fields:
     return {name: value for name, value in entry.fields.items() if name not in COMMON_FIELDS | {MANIFEST.split_by}}
 
 

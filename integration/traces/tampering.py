@@ -26,18 +26,18 @@ from checker.history import HISTORY_FILE, TracedRun
 from checker.history.amberio.model import Generations
 from checker.history.amberio.traced import DECIDED
 from checker.tests.support import read_fields, refusals_of, write_fields
+from checker.trace.behaviours import by_key
 from checker.trace.causes import CauseRules
 from checker.trace.load import load
 from checker.trace.order import linear_extension
 from checker.trace.pack import Packer
-from checker.trace.split import by_key
 from checker.verify import Options, verify
 from integration.traces.recombination import MANIFEST, run_of_simulator
 from tracegen.systems.amberio.tests.corruption import ComposedRun, Line, event_id
 
 IS_WHICH: Final = frozenset(("node", "incarnation", "seq", "event", "rank"))
 """The fields that identify an event: changing one amounts to dropping, doubling or moving the event."""
-SCENARIO: Final = str(Path(__file__).parent / "judged.toml")
+SCENARIO: Final = str(Path(__file__).parent / "baseline.toml")
 A_LONG_TIME_US: Final = 10**9
 WORDS: Final = {
     "kind": [("put", "delete", "get")],
@@ -232,7 +232,7 @@ def tampered_files(records: Records, other: Records) -> Iterator[Tampered]:
 
 
 def tampered_operations(records: Records) -> Iterator[Tampered]:
-    """Each kind of answer to clients: dropped, doubled, swapped with another, or with a field altered."""
+    """Each kind of response to clients: dropped, doubled, swapped with another, or with a field altered."""
     lines = records.operations
     ways = _ways(lines[0].keys()) | {"answers swapped": _responses_swapped, "another time": _moved}
     for what in sorted(set(map(_called, lines))):
@@ -271,7 +271,7 @@ def tampered_events(records: Records) -> Iterator[Tampered]:
 
 
 def _spare_reads(records: Records) -> Counter[tuple[str, str]]:
-    """By how many a node's reads of a path exceed its answers to clients' reads of it."""
+    """By how many a node's reads of a path exceed its responses to clients' reads of it."""
     lines = chain.from_iterable(records.traces.values())
     reads = [line for line in lines if line["event"] == "Read" or line.get("operation") == "read"]
     responses = [each for each in records.operations if _called(each) == "get (ok)"]
@@ -306,7 +306,7 @@ ASKED: Final = ("node", "path", "kind", "condition*", "*_id", "versioned", "sha2
 INVISIBLE: Final = {
     "*: another time_ms": "clocks of nodes may be wrong, so nothing relies on them",
     "*: another tried": "the nodes asked before the one that answered; only that one's answer counts",
-    "*: another parts": "how the harness sent a body, which changes no answer",
+    "*: another parts": "how the harness sent a body, which changes no response",
     "*: another like": "how the harness drew a body; what was sent is known by its digest",
     "*: another page": "how many paths the harness asked for at a time; the pages are in the trace",
     "*: another is_id_traced": "how to look for a write in the traces: it is found either way",
@@ -322,9 +322,9 @@ INVISIBLE: Final = {
     "put (ok): another sha256": "the digest of a body that nobody read; its etag and its size are in the trace",
     "* (failed): another request": "only if it failed before a node took a step, so that no event has its id",
     "* (refused): another time": "its client's first, when the node had answered nothing else that tells the time",
-    "get (ok): another outcome": "only if the answer had nothing but its status, as that to a range beyond the end",
-    "* (ok): another status": "of a success the checker asks only that it was one; 200 or 201 is not judged",
-    "* (refused): another status": "an operation without an answer claims less",
+    "get (ok): another outcome": "only if the response had nothing but its status, as that to a range beyond the end",
+    "* (ok): another status": "of a success the checker asks only that it was one; 200 or 201 is not checked",
+    "* (refused): another status": "an operation without a response claims less",
     "* (ok): another return_us": "a client that waited longer: it may have been answered at more moments",
     "* (refused): another invoke_us": "a client that waited longer: it may have been answered at more moments",
     "put (refused): another sha256": "a body that was never kept",
@@ -333,12 +333,12 @@ INVISIBLE: Final = {
     "Scan: dropped": "only one that no page of a client's list needed",
     "Scan: doubled": "a replica may be asked twice",
     "Scan: another with_markers": "there are no delete markers without versions",
-    "Read (more than answers): dropped": "it was for a list or a write, or its answer never reached the client",
+    "Read (more than answers): dropped": "it was for a list or a write, or its response never reached the client",
     "Refuse: dropped": "nothing follows from a refusal",
     "Refuse: doubled": "a message may come twice, and be refused twice",
-    "Report (not counted): dropped": "nothing follows from an answer that no read counted",
+    "Report (not counted): dropped": "nothing follows from a response that no read counted",
     "Report (not counted): another path": "nothing was there, as on a path that nobody ever wrote",
-    "Report (not counted): another read": "nothing follows from an answer that no read counted",
+    "Report (not counted): another read": "nothing follows from a response that no read counted",
     "Report*: doubled": "a question may be answered twice",
     "*: swapped with the next": "neither event caused the other, and both find the same state",
     "Adopt: dropped": "the last that a replica did to a path: nothing after it says what it found",
@@ -359,7 +359,7 @@ def objection(run: Path) -> str:
                 return f"{anomaly.name}: {anomaly.explanation}"
         packer, rules = Packer(MANIFEST, traces), CauseRules(MANIFEST, traces)
         for behaviour in by_key(traces, linear_extension(traces)):
-            miscaused = rules.first_fault(behaviour, packer.records(behaviour))
+            miscaused = rules.first_broken(behaviour, packer.records(behaviour))
             if miscaused is not None:
                 return f"{miscaused.rule}: {miscaused.text}"
     except CannotCheck as error:
@@ -367,24 +367,24 @@ def objection(run: Path) -> str:
     return ""
 
 
-def objections(all_tampered: Iterable[Tampered], honest: Records, room: Path) -> dict[str, str]:
+def objections(all_tampered: Iterable[Tampered], baseline: Records, folder: Path) -> dict[str, str]:
     """The checker's objection to each, by name; empty if it is accepted. All that need TLC are replayed as one run."""
     found: dict[str, str] = {}
     replayed: dict[str, str] = {}
-    composed = ComposedRun(honest.run["nodes"])
-    paths = _by_path(honest)
+    composed = ComposedRun(baseline.run["nodes"])
+    paths = _by_path(baseline)
     for number, each in enumerate(all_tampered):
-        found[each.name] = objection(each.records.write(room / str(number)))
-        shutil.rmtree(room / str(number))
+        found[each.name] = objection(each.records.write(folder / str(number)))
+        shutil.rmtree(folder / str(number))
         if not found[each.name]:
             for path, lines in _by_path(each.records).items():
                 if lines != paths.get(path):
                     replayed[f"{number} {path}"] = each.name
                     composed.add(f"{number} {path}", lines)
     if replayed:
-        composed.write(room / "replayed")
-        (room / "replayed" / HISTORY_FILE).touch()
-        verdict = verify(room / "replayed", Options())
+        composed.write(folder / "replayed")
+        (folder / "replayed" / HISTORY_FILE).touch()
+        verdict = verify(folder / "replayed", Options())
         assert not verdict.reasons, verdict.reasons
         found |= {
             replayed[refusal.key]: f"TLC: {refusal.explanation.splitlines()[0]}" for refusal in refusals_of(verdict)
@@ -402,10 +402,10 @@ def _by_path(records: Records) -> dict[str, Lines]:
 
 def main() -> int:
     """Print the checker's objection to each way; return 1 if it accepts one that it must refuse."""
-    with tempfile.TemporaryDirectory(prefix="tampering-") as folder:
-        room = Path(folder)
-        runs = [read(run_of_simulator(room / name, SCENARIO, seed=seed)) for name, seed in (("run", 5), ("other", 6))]
-        found = objections(tampered(*runs), runs[0], room)
+    with tempfile.TemporaryDirectory(prefix="tampering-") as scratch:
+        folder = Path(scratch)
+        runs = [read(run_of_simulator(folder / name, SCENARIO, seed=seed)) for name, seed in (("run", 5), ("other", 6))]
+        found = objections(tampered(*runs), runs[0], folder)
     accepted = {name for name, objection in found.items() if not objection}
     for name, objection in sorted(found.items()):
         why = objection or next((why for pattern, why in INVISIBLE.items() if fnmatchcase(name, pattern)), "ACCEPTED")

@@ -1,7 +1,7 @@
 """The checker cannot be deceived: it refuses hundreds of real traces with one corrupted event, each where it must.
 
 A run of real processes and one of the simulator, with kills, are taken apart and corrupted (corruptions.py). All
-corrupted traces are judged together, as one run, through the checker's public entry point.
+corrupted traces are checked together, as one run, through the checker's public entry point.
 """
 
 import json
@@ -43,18 +43,18 @@ from integration.traces.recombination import (
     run_of_simulator,
     write,
 )
-from integration.traces.stories import honest_stories
+from integration.traces.tiering_traces import tiering_traces
 
 pytestmark = pytest.mark.deep
 
 CORRUPTIONS_MIN = 200
 # a lost disk concerns all paths of a run, and these corruptions one path each: see test_lost_traces.py
 OF_ONE_PATH = {kind: about for kind, about in MANIFEST.kinds.items() if kind not in OF_A_LOST_DISK | OF_LEASES}
-ALL_CARRIED = {"Shipped", "Respond"}  # their causes determine all their fields; test_stories.py alters the rest
+ALL_CARRIED = {"Shipped", "Respond"}  # their causes determine all their fields; test_handwritten.py alters the rest
 
 
 @dataclass(frozen=True)
-class Judged:
+class CheckedCorpus:
     """The corpus, and the checker's refusals by the first characters of the path's name."""
 
     corruptions: list[Corruption]
@@ -80,12 +80,12 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> list[Behaviour]:
     folder = tmp_path_factory.mktemp("runs")
     processes = run_of_processes(folder / "processes", SCENARIO)
     simulated = run_of_simulator(folder / "simulated", WITH_KILLS)
-    stories = [story.behaviour() for story in honest_stories()]
+    stories = [trace.behaviour() for trace in tiering_traces()]
     return [*behaviours(processes), *behaviours(simulated, later=1), *stories]
 
 
 @pytest.fixture(scope="module")
-def judged(sources: list[Behaviour], tmp_path_factory: pytest.TempPathFactory) -> Judged:
+def checked(sources: list[Behaviour], tmp_path_factory: pytest.TempPathFactory) -> CheckedCorpus:
     corruptions, beside = corpus(sources), harmless(sources)
     copies = [(f"{number:03} {each.name}", each.behaviour) for number, each in enumerate(corruptions)]
     copies += [(f"harmless {number} {why}", behaviour) for number, (why, behaviour) in enumerate(beside)]
@@ -96,12 +96,14 @@ def judged(sources: list[Behaviour], tmp_path_factory: pytest.TempPathFactory) -
     refused: dict[str, list[Anomaly]] = {}
     for refusal in refusals_of(verdict):
         refused.setdefault(refusal.key[: len("000")], []).append(refusal)
-    return Judged(corruptions, beside, verdict, refused, rank)
+    return CheckedCorpus(corruptions, beside, verdict, refused, rank)
 
 
-def test_the_corpus_has_every_field_of_every_event_and_every_event_dropped_doubled_and_swapped(judged: Judged) -> None:
-    assert len(judged.corruptions) >= CORRUPTIONS_MIN
-    made = {(each.kind, each.field) for each in judged.corruptions}
+def test_the_corpus_has_every_field_of_every_event_and_every_event_dropped_doubled_and_swapped(
+    checked: CheckedCorpus,
+) -> None:
+    assert len(checked.corruptions) >= CORRUPTIONS_MIN
+    made = {(each.kind, each.field) for each in checked.corruptions}
     fields = {(kind, field) for kind, about in OF_ONE_PATH.items() for field in (*about.fields, "cause", "path")}
     assert fields - made == set()
     lost = {(kind, "dropped") for kind in OF_ONE_PATH.keys() - HARMLESS_WITHOUT}
@@ -110,29 +112,29 @@ def test_the_corpus_has_every_field_of_every_event_and_every_event_dropped_doubl
     assert (lost | twice | early) - made == set(), "see the harmless ones for what is not here"
 
 
-def test_every_corruption_is_refused_at_the_event_that_contradicts_it(judged: Judged) -> None:
-    assert judged.verdict.reasons == []
+def test_every_corruption_is_refused_at_the_event_that_contradicts_it(checked: CheckedCorpus) -> None:
+    assert checked.verdict.reasons == []
     wrong = []
-    for number, corruption in enumerate(judged.corruptions):
-        refused = judged.refused.get(f"{number:03}", [])
-        if judged.first_at(corruption) not in [event_of(refusal).id for refusal in refused]:
+    for number, corruption in enumerate(checked.corruptions):
+        refused = checked.refused.get(f"{number:03}", [])
+        if checked.first_at(corruption) not in [event_of(refusal).id for refusal in refused]:
             where = ", ".join(f"{event_of(refusal).action} {event_of(refusal).id}" for refusal in refused) or "nowhere"
-            wrong.append(f"{corruption.name}: must be refused at {judged.first_at(corruption)}, was refused {where}")
+            wrong.append(f"{corruption.name}: must be refused at {checked.first_at(corruption)}, was refused {where}")
     assert not wrong, "\n".join(wrong)
 
 
-def test_every_corruption_breaks_the_rule_that_it_must_break(judged: Judged) -> None:
+def test_every_corruption_breaks_the_rule_that_it_must_break(checked: CheckedCorpus) -> None:
     wrong = [
         f"{corruption.name}: by {refusal.name}, not by {corruption.rule or 'the replay'}"
-        for corruption, refusal in judged.refusals()
+        for corruption, refusal in checked.refusals()
         if (corruption.rule or NOT_A_STEP) not in (ANY, refusal.name)
     ]
     assert not wrong, "\n".join(wrong)
 
 
-def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(judged: Judged) -> None:
+def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(checked: CheckedCorpus) -> None:
     wrong, counted = [], Counter[str]()
-    for corruption, refusal in judged.refusals():
+    for corruption, refusal in checked.refusals():
         false = [conjunct for conjunct in event_of(refusal).conjuncts if conjunct.holds is False]
         if refusal.name == NOT_A_STEP and not false:
             wrong.append(f"{corruption.name}: no false condition is named")
@@ -155,9 +157,9 @@ def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(j
     assert counted.keys() == OF_ONE_PATH.keys() - ALL_CARRIED
 
 
-def test_every_refusal_by_a_rule_on_messages_says_what_was_sent_and_what_arrived(judged: Judged) -> None:
+def test_every_refusal_by_a_rule_on_messages_says_what_was_sent_and_what_arrived(checked: CheckedCorpus) -> None:
     wrong, counted = [], Counter[str]()
-    for corruption, refusal in judged.refusals():
+    for corruption, refusal in checked.refusals():
         for text in corruption.words:
             counted[refusal.name] += 1
             if text not in refusal.explanation:
@@ -166,9 +168,9 @@ def test_every_refusal_by_a_rule_on_messages_says_what_was_sent_and_what_arrived
     assert counted["causes"] and counted["carries"]
 
 
-def test_every_refusal_names_the_causes_of_the_refused_event(judged: Judged) -> None:
+def test_every_refusal_names_the_causes_of_the_refused_event(checked: CheckedCorpus) -> None:
     wrong, named = [], 0
-    for corruption, refusal in judged.refusals():
+    for corruption, refusal in checked.refusals():
         [refused] = [entry for entry in corruption.at if entry.id == event_of(refusal).id]
         path = {id(entry) for entry in corruption.behaviour.entries if ELSEWHERE not in entry.fields.values()}
         causes = {cause.id for cause in refused.causes if id(cause) in path and id(refused) in path}
@@ -179,16 +181,16 @@ def test_every_refusal_names_the_causes_of_the_refused_event(judged: Judged) -> 
     assert named >= CORRUPTIONS_MIN // 2
 
 
-def test_nothing_that_leaves_an_allowed_behaviour_is_refused(judged: Judged) -> None:
-    assert [refusal.explanation for refusal in judged.refused.get("har", ())] == []
-    assert {why for why, _ in judged.harmless} >= {
+def test_nothing_that_leaves_an_allowed_behaviour_is_refused(checked: CheckedCorpus) -> None:
+    assert [refusal.explanation for refusal in checked.refused.get("har", ())] == []
+    assert {why for why, _ in checked.harmless} >= {
         "as it was",
         *(f"{kind} dropped" for kind in HARMLESS_WITHOUT),
         *(f"{kind} doubled" for kind in HARMLESS_TWICE),
     }
     # apart from the corrupted paths, only those are refused to which one of their events was moved
-    numbers = [refusal.key[:3] for refusal in refusals_of(judged.verdict) if ELSEWHERE not in refusal.key]
-    assert len(numbers) == len(set(numbers)) <= len(judged.corruptions)
+    numbers = [refusal.key[:3] for refusal in refusals_of(checked.verdict) if ELSEWHERE not in refusal.key]
+    assert len(numbers) == len(set(numbers)) <= len(checked.corruptions)
 
 
 @pytest.mark.parametrize("kind", sorted(OF_ONE_PATH))

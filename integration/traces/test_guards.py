@@ -12,7 +12,7 @@ pytestmark = pytest.mark.deep
 
 
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["lock-bypass-of-compliance"], "refused")])
-def test_decisions_about_locks_are_judged_by_the_spec(mutants: list[str], status: str, tmp_path: Path) -> None:
+def test_decisions_about_locks_are_checked_by_the_spec(mutants: list[str], status: str, tmp_path: Path) -> None:
     run = run_of_simulator(tmp_path / "run", "locks-and-clocks", mutants=mutants)
     command = [
         str(BIN / "checker"),

@@ -15,12 +15,12 @@ import pytest
 
 from checker.replay.replay import Replay, Replayed
 from checker.tla import tlc
+from checker.trace.behaviours import by_key
 from checker.trace.load import Traces, load
 from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
-from checker.trace.split import by_key
-from integration.traces.recombination import MANIFEST, Behaviour, Entry, behaviours, run_of_simulator, write
-from integration.traces.stories import honest_stories
+from integration.traces.recombination import MANIFEST, Behaviour, TraceEntry, behaviours, run_of_simulator, write
+from integration.traces.tiering_traces import tiering_traces
 
 pytestmark = pytest.mark.deep
 
@@ -60,7 +60,7 @@ class Orders:
 def orders(tmp_path_factory: pytest.TempPathFactory) -> Orders:
     folder = tmp_path_factory.mktemp("orders")
     copies: list[tuple[str, Behaviour]] = []
-    corrupted: dict[str, Entry] = {}
+    corrupted: dict[str, TraceEntry] = {}
     for number in range(RUNS):
         run = run_of_simulator(folder / "run", SHORT, seed=number + 1)
         found = behaviours(run, later=number, first_incarnation=1 + number * INCARNATIONS_MAX)
@@ -85,9 +85,9 @@ def in_many_orders(traces: Traces, corrupted: dict[str, str]) -> Orders:
     with Replay(MANIFEST_OF_ALL, traces, tlc.locate(None), jvms=2) as replay:
         replay.start(drawn)
         replayed = replay.finish()
-    judged = Orders(traces, drawn, replayed, corrupted)
-    assert all(judged.is_uncaused(number) for number in replay.cause_faults)
-    return judged
+    checked = Orders(traces, drawn, replayed, corrupted)
+    assert all(checked.is_uncaused(number) for number in replay.broken_rules)
+    return checked
 
 
 def without_causes(sources: list[Behaviour], kind: str) -> Behaviour:
@@ -98,7 +98,7 @@ def without_causes(sources: list[Behaviour], kind: str) -> Behaviour:
     return behaviour
 
 
-def with_one_more(sources: list[Behaviour], kind: str, field: str) -> tuple[Behaviour, Entry]:
+def with_one_more(sources: list[Behaviour], kind: str, field: str) -> tuple[Behaviour, TraceEntry]:
     """A copy of the longest behaviour in which one event's field is too high by one; then that event."""
     behaviour = max(sources, key=len).copy()
     numbers = behaviour.of(kind)
@@ -115,7 +115,7 @@ def test_the_orders_of_a_path_are_really_different_ones(orders: Orders) -> None:
 
 
 def test_every_order_of_every_run_is_accepted(orders: Orders) -> None:
-    assert orders.replayed.troubles == [] and not orders.replayed.is_stopped
+    assert orders.replayed.reasons == [] and not orders.replayed.is_stopped
     assert orders.replayed.canary
     assert orders.replayed.distinct == orders.replayed.expected
     wrong = [
@@ -146,7 +146,7 @@ def test_without_the_edges_from_what_a_read_counted_the_verdict_would_be_a_matte
 
 
 def test_every_order_of_what_is_done_with_the_archive_is_accepted(tmp_path: Path) -> None:
-    stories = [(story.path, story.behaviour()) for story in honest_stories()]
-    judged = in_many_orders(load(write(tmp_path / "stories", stories), MANIFEST_OF_ALL), {})
-    assert len(judged.orders) >= len(stories) * ORDERS // 2
-    assert (judged.replayed.troubles, judged.replayed.refused, judged.replayed.is_stopped) == ([], {}, False)
+    stories = [(story.path, story.behaviour()) for story in tiering_traces()]
+    checked = in_many_orders(load(write(tmp_path / "traces", stories), MANIFEST_OF_ALL), {})
+    assert len(checked.orders) >= len(stories) * ORDERS // 2
+    assert (checked.replayed.reasons, checked.replayed.refused, checked.replayed.is_stopped) == ([], {}, False)

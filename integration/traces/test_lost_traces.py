@@ -18,8 +18,7 @@ from integration.traces.recombination import OF_A_LOST_DISK
 from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch.check import check_traces
-from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -50,13 +49,13 @@ def run_of(nodes: int, folder: Path) -> Path:
     file = folder / "lost.toml"
     file.write_text(SCENARIO.format(nodes=nodes))
     run_paths = RunPaths(folder / "run")
-    findings = look(run_paths, simulate(scenarios.find(str(file)), 1, run_paths))
-    assert not findings.found
+    simulate(scenarios.find(str(file)), 1, run_paths)
+    assert check_run(run_paths)[0].anomalies == []
     return run_paths.root
 
 
 @pytest.fixture(scope="module")
-def honest(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def baseline(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return run_of(3, tmp_path_factory.mktemp("lost"))
 
 
@@ -71,22 +70,22 @@ def found(traces: Traces, kind: str) -> list[Line]:
     return lines
 
 
-def altered(run: Path, lie: Callable[[Traces], None], to: Path) -> Path:
+def altered(run: Path, falsify: Callable[[Traces], None], to: Path) -> Path:
     shutil.copytree(run, to)
     traces = read(to)
-    lie(traces)
+    falsify(traces)
     for file, lines in traces.items():
         file.write_text("".join(json.dumps(line) + "\n" for line in lines))
     return to
 
 
 def changed(kind: str, **fields: Any) -> Callable[[Traces], None]:
-    def lie(traces: Traces) -> None:
+    def falsify(traces: Traces) -> None:
         line = found(traces, kind)[-1]
         assert any(line[name] != value for name, value in fields.items())
         line |= fields
 
-    return lie
+    return falsify
 
 
 def is_a_rejoin_of_something(line: Line) -> bool:
@@ -94,19 +93,19 @@ def is_a_rejoin_of_something(line: Line) -> bool:
 
 
 def rejoin(change: Callable[[Line], None]) -> Callable[[Traces], None]:
-    def lie(traces: Traces) -> None:
+    def falsify(traces: Traces) -> None:
         change(next(line for line in found(traces, "Rejoin") if is_a_rejoin_of_something(line)))
 
-    return lie
+    return falsify
 
 
 def caused_by_what_was_before(kind: str) -> Callable[[Traces], None]:
-    def lie(traces: Traces) -> None:
+    def falsify(traces: Traces) -> None:
         line = found(traces, kind)[-1]
         node, incarnation, seq = line["cause"][0].rsplit(".", 2)
         line["cause"][0] = f"{node}.{incarnation}.{int(seq) - 1}"
 
-    return lie
+    return falsify
 
 
 def one_fewer(line: Line) -> None:
@@ -115,14 +114,14 @@ def one_fewer(line: Line) -> None:
     line["cause"] = [cause for cause in line["cause"] if not cause.startswith(f"{gone}.")]
 
 
-LIES: dict[str, tuple[Callable[[Traces], None], str]] = {
+FALSIFICATIONS: dict[str, tuple[Callable[[Traces], None], str]] = {
     "a loss of nothing": (changed("Lose", slots=[]), "causes"),
-    "a meeting with another node": (changed("FenceDisk", of="n1"), "carries"),
-    "a meeting that nothing led to": (caused_by_what_was_before("FenceDisk"), "causes"),
-    "to gather when not all have met": (lambda traces: one_fewer(found(traces, "Gather")[0]), "disk["),
+    "a fence of another node": (changed("FenceDisk", of="n1"), "carries"),
+    "a fence that nothing led to": (caused_by_what_was_before("FenceDisk"), "causes"),
+    "to gather when not all have fenced": (lambda traces: one_fewer(found(traces, "Gather")[0]), "disk["),
     "to gather for another question": (changed("Gather", read="another"), "carries"),
-    "to tell another question": (changed("Notify", read="another"), "carries"),
-    "to be back by what one has told": (lambda traces: one_fewer(found(traces, "Back")[0]), "EnoughOthers"),
+    "to notify another read": (changed("Notify", read="another"), "carries"),
+    "to be back by what one has reported": (lambda traces: one_fewer(found(traces, "Back")[0]), "EnoughOthers"),
     "to be back by another question": (changed("Back", read="another"), "carries"),
     "to rejoin on the promise of one": (rejoin(one_fewer), "EnoughOthers"),
     "to rejoin with nothing": (rejoin(lambda line: line.update(accepted=None)), "Rejoin_accepted"),
@@ -142,11 +141,11 @@ def refusals(verdict: Verdict) -> str:
     return " ".join(f"{refusal.name} {refusal.explanation}" for refusal in refusals_of(verdict))
 
 
-def test_an_honest_run_with_a_lost_disk_is_accepted_and_has_all_there_is(honest: Path) -> None:
-    verdict = verify(honest, Options())
+def test_a_valid_run_with_a_lost_disk_is_accepted_and_has_all_there_is(baseline: Path) -> None:
+    verdict = verify(baseline, Options())
     assert verdict.status == "accepted", refusals(verdict)
-    assert check_traces(honest).anomalies == []
-    assert {line["event"] for lines in read(honest).values() for line in lines} >= OF_A_LOST_DISK
+    assert check_traces(baseline).anomalies == []
+    assert {line["event"] for lines in read(baseline).values() for line in lines} >= OF_A_LOST_DISK
 
 
 def test_one_of_two_nodes_loses_its_disk_and_gets_back_every_write_that_both_had(tmp_path: Path) -> None:
@@ -157,10 +156,10 @@ def test_one_of_two_nodes_loses_its_disk_and_gets_back_every_write_that_both_had
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("name", LIES)
-def test_a_lie_about_a_lost_disk_is_refused(name: str, honest: Path, tmp_path: Path) -> None:
-    lie, why = LIES[name]
-    run = altered(honest, lie, tmp_path / "run")
+@pytest.mark.parametrize("name", FALSIFICATIONS)
+def test_a_lie_about_a_lost_disk_is_refused(name: str, baseline: Path, tmp_path: Path) -> None:
+    falsify, why = FALSIFICATIONS[name]
+    run = altered(baseline, falsify, tmp_path / "run")
     verdict = verify(run, Options())
     watched = check_traces(run).anomalies
     assert verdict.status == "refused"

@@ -1,6 +1,7 @@
-"""Traces and histories must be of the same run: an answer counts only if the traces of the node that gave it show it.
+"""Traces and histories must be of the same run: a response counts only if the traces of the node that gave it show it.
 
-The run is simulated, with kills, and judged by `checker/history/amberio/served.py`; every corruption is made in a copy.
+The run is simulated, with kills, and checked by `checker/history/amberio/served.py`; every corruption is made in a
+copy.
 """
 
 import json
@@ -13,6 +14,7 @@ import pytest
 
 from checker.errors import CannotCheck
 from checker.history.amberio.model import find_anomalies
+from checker.history.amberio.traced import ResponseEvents
 from checker.tests.support import problems_of, read_fields, witness_ids, write_fields
 from checker.trace.load import load
 from checker.verdict import Anomaly
@@ -23,27 +25,27 @@ from tracegen.systems.amberio.convergence import Held
 pytestmark = pytest.mark.gate
 
 Line = dict[str, Any]
-JUDGED = str(Path(__file__).parent / "judged.toml")
+BASELINE = str(Path(__file__).parent / "baseline.toml")
 TALK = "/talk"
 
 
 @pytest.fixture(scope="module")
-def honest(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "run", JUDGED, seed=5)
+def baseline(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "run", BASELINE, seed=5)
 
 
 @pytest.fixture(scope="module")
 def other(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "other", JUDGED, seed=6)
+    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "other", BASELINE, seed=6)
 
 
 @pytest.fixture
-def run(honest: Path, tmp_path: Path) -> Path:
-    return shutil.copytree(honest, tmp_path / "run")
+def run(baseline: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(baseline, tmp_path / "run")
 
 
 def unserved(run: Path) -> list[Anomaly]:
-    return [fault for fault in find_anomalies(run, MANIFEST.answers) if fault.name == "served"]
+    return [anomaly for anomaly in find_anomalies(run, ResponseEvents.of(MANIFEST)) if anomaly.name == "served"]
 
 
 def change_operations(run: Path, is_meant: Callable[[Line], bool], **changed: Any) -> str:
@@ -75,8 +77,8 @@ def drop_event(run: Path, kind: str, answered: str) -> None:
     raise AssertionError(f"no trace of {last['node']} has a {kind} of {last['path']}")
 
 
-def test_the_answers_of_an_honest_run_are_all_in_its_traces(honest: Path) -> None:
-    assert find_anomalies(honest, MANIFEST.answers) == []
+def test_the_responses_of_a_valid_run_are_all_in_its_traces(baseline: Path) -> None:
+    assert find_anomalies(baseline, ResponseEvents.of(MANIFEST)) == []
 
 
 def test_the_history_of_another_run_is_refused(run: Path, other: Path) -> None:
@@ -85,7 +87,7 @@ def test_the_history_of_another_run_is_refused(run: Path, other: Path) -> None:
 
 
 @pytest.mark.parametrize(("kind", "answered"), [("Acknowledge", "put"), ("Read", "get")])
-def test_an_answer_whose_event_was_dropped_is_refused(run: Path, kind: str, answered: str) -> None:
+def test_a_response_whose_event_was_dropped_is_refused(run: Path, kind: str, answered: str) -> None:
     drop_event(run, kind, answered)
     assert len(unserved(run)) == 1
 
@@ -103,11 +105,11 @@ def test_an_answer_whose_event_was_dropped_is_refused(run: Path, kind: str, answ
         (("get",), {"path": "of/nobody"}),
     ],
 )
-def test_an_answer_that_its_node_did_not_give_is_refused(
+def test_a_response_that_its_node_did_not_give_is_refused(
     run: Path, kinds: tuple[str, ...], changed: dict[str, Any]
 ) -> None:
     id = change_operations(run, is_ok(*kinds), **changed)
-    assert id in {name for fault in unserved(run) for name in witness_ids(fault)}
+    assert id in {name for anomaly in unserved(run) for name in witness_ids(anomaly)}
 
 
 def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
@@ -115,7 +117,7 @@ def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
     id = change_operations(
         run, lambda line: line["kind"] == "get" and (line["generation"] or 0) > 3, invoke_us=0, return_us=1
     )
-    assert id in {name for fault in unserved(run) for name in witness_ids(fault)}
+    assert id in {name for anomaly in unserved(run) for name in witness_ids(anomaly)}
 
 
 @pytest.mark.parametrize(("field", "value"), [("cluster_id", "another"), ("nodes", ["n1", "n2"])])
@@ -164,4 +166,4 @@ def test_a_list_that_no_page_shows_is_refused(run: Path, changed: str) -> None:
         "swapped": [rest[0], (path, generation), *rest[1:]],
     }
     change_operations(run, lambda line: line["kind"] == "list", paths=paths[changed])
-    assert "listed" in {fault.name for fault in find_anomalies(run, MANIFEST.answers)}
+    assert "listed" in {anomaly.name for anomaly in find_anomalies(run, ResponseEvents.of(MANIFEST))}

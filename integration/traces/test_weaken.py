@@ -16,7 +16,7 @@ from checker.verify import Options, verify
 from integration.traces.corpus import SEED
 from integration.traces.forgeries import CLUSTER, Forgery, forgeries
 from integration.traces.healing_forgeries import healing_forgeries
-from integration.traces.healing_stories import healing_stories
+from integration.traces.healing_traces import healing_traces
 from integration.traces.recombination import MANIFEST, WITH_KILLS, behaviours, run_of_simulator, write
 
 pytestmark = pytest.mark.deep
@@ -38,12 +38,12 @@ def test_each_forgery_is_refused_for_one_condition_only(forged: list[Forgery], t
     assert len(against) == len(forged)
     corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
     assert not corpus.accepted
-    noticed = corpus.judge(against)
+    noticed = corpus.check(against)
     assert noticed == [f"accepts {each.name!r}" for each in forged]
 
 
-def test_honest_stories_of_healing_are_accepted(tmp_path: Path) -> None:
-    run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in healing_stories()], CLUSTER)
+def test_valid_traces_of_healing_are_accepted(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in healing_traces()], CLUSTER)
     verdict = verify(run, Options())
     assert ([refusal.explanation for refusal in refusals_of(verdict)], verdict.reasons, verdict.status) == (
         [],
@@ -52,7 +52,7 @@ def test_honest_stories_of_healing_are_accepted(tmp_path: Path) -> None:
     )
 
 
-def test_each_forged_story_of_healing_is_refused_at_its_end_for_its_condition(tmp_path: Path) -> None:
+def test_each_forged_trace_of_healing_is_refused_at_its_end_for_its_condition(tmp_path: Path) -> None:
     forged = healing_forgeries()
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged], CLUSTER)
     every = weakenings(MANIFEST)
@@ -61,10 +61,10 @@ def test_each_forged_story_of_healing_is_refused_at_its_end_for_its_condition(tm
     ]
     corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
     assert not corpus.accepted
-    noticed = zip(forged, corpus.judge(against), strict=True)
+    noticed = zip(forged, corpus.check(against), strict=True)
     others = {each.name: finding.partition(":")[0] for each, finding in noticed if finding != f"accepts {each.name!r}"}
     # Without these three conditions, the ones after them are undefined.
-    undefined = ("back without having asked", "back with an answer that never came", "a rejoin with false counted")
+    undefined = ("back without having asked", "back with a response that never came", "a rejoin with false counted")
     assert others == dict.fromkeys(undefined, "no verdict")
     assert corpus.events == sum(len(each.behaviour) for each in forged)
 

@@ -15,7 +15,7 @@
 (* only whether it exists, and of a bucket only what keeps the two         *)
 (* consistent.                                                             *)
 (*                                                                         *)
-(* The code is impl/services/buckets/guard.py.                         *)
+(* The code is impl/services/buckets/guard.py.                             *)
 (***************************************************************************)
 EXTENDS Naturals
 

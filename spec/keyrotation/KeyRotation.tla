@@ -9,7 +9,7 @@
 (* conditionally writing one is a single step.  Nodes do not appear: they  *)
 (* reload their configurations at different times, which we model by       *)
 (* letting any step try any key.  The code is in impl/keys/cluster_keys.py *)
-(* and impl/services/encryption/rotation.py.                                    *)
+(* and impl/services/encryption/rotation.py.                               *)
 (***************************************************************************)
 EXTENDS Naturals
 

@@ -20,7 +20,7 @@
 (* compared.  In the code, replicas wait a tenth longer than holders, so   *)
 (* rates may differ by that much.                                          *)
 (*                                                                         *)
-(* The code is impl/node/coordinator/read_leases.py and                        *)
+(* The code is impl/node/coordinator/read_leases.py and                    *)
 (* impl/node/replica/grants.py.                                            *)
 (***************************************************************************)
 EXTENDS Grants, Integers, FiniteSets

@@ -37,7 +37,7 @@ VARIABLES
     sent,       \* conditional writes of the manifest
     shipper,    \* [term -> what its holder has in memory]
     node,       \* [Node -> its hot tier, and the version of the manifest that it knows]
-    acked,      \* the highest sequence number that a writer has been told
+    acked,      \* the highest sequence number that was acknowledged to a writer
     request     \* [id of a read in progress -> the log's end when it began]
 
 logVars == <<log, trimmed, lwm>>
@@ -174,9 +174,9 @@ Compact(t, r, i, j, floor) ==
     /\ floor = Held(t).floor \/ (i = 1 /\ floor = r.last)
     /\ Send(t, [Held(t) EXCEPT !.floor = floor, !.runs = SubSeq(@, 1, i - 1) \o <<r>> \o SubSeq(@, j + 1, Len(@))])
 
-(* No manifest from the held one on names this run.  That stays true, so   *)
-(* the deletion may be delayed at will.  A newer term's runs are not ours  *)
-(* to judge, and nor is anything while a write of ours may still land.     *)
+(* No manifest from the held one on names this run.  That stays true, so  *)
+(* the deletion may be delayed at will.  A newer term's runs are not ours *)
+(* to check, and nor is anything while a write of ours may still land.    *)
 IsGarbage(t, term, number) ==
     /\ shipper[t].held # NotHeld
     /\ term <= t

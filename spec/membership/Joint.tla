@@ -29,7 +29,8 @@ OthersSize(side) ==
         ofReads == IF side.writeQuorum < n THEN side.writeQuorum ELSE n - 1
     IN  IF ofWrites > ofReads THEN ofWrites ELSE ofReads
 
-(* A quorum of the source meets those of the epoch before, one of the target those of the next. *)
+(* A quorum of the source intersects those of the epoch before, one of the target those of the *)
+(* next.                                                                                       *)
 IsQuorum(view, counted, Size(_)) ==
     /\ counted \subseteq NodesOf(view)
     /\ Cardinality(counted \cap view.source.replicas) >= Size(view.source)

@@ -25,8 +25,8 @@
 (* several receivers, or none; claims; read leases; the parts of uploads   *)
 (* that no head names yet: simulated clusters cover those.                 *)
 (*                                                                         *)
-(* The code: impl/protocol/membership.py, impl/cluster/endpoint.py,          *)
-(* impl/node/membership.                                                       *)
+(* The code: impl/protocol/membership.py, impl/cluster/endpoint.py,        *)
+(* impl/node/membership.                                                   *)
 (***************************************************************************)
 EXTENDS Joint, Sequences
 

@@ -7,7 +7,7 @@
 (* checks all the rest, as in any other cluster.                           *)
 (*                                                                         *)
 (* A durable event is written when it is on disk, which may be an epoch    *)
-(* after it was decided.  So such events are judged by the epoch in which  *)
+(* after it was decided.  So such events are checked by the epoch in which *)
 (* their work began.  Nothing orders a Receive before the epoch that       *)
 (* follows from it, so the whole trace is searched for it.                 *)
 (***************************************************************************)
@@ -19,7 +19,7 @@ VARIABLES
     gathered,      \* [Node -> view]: that of its last Gather
     out,           \* the nodes that have lost the slot, and not received it since
     copied,        \* [Node -> epoch]: the last move in which the node took a Copy
-    required,          \* epoch -> the highest ballot that was proposed or acknowledged in it
+    required,      \* epoch -> the highest ballot that was proposed or acknowledged in it
     isReady        \* Regroup was taken for the next event
 
 epochVars == <<view, began, gathered, out, copied, required>>

@@ -1,7 +1,7 @@
 ------------------------------- MODULE Outbox -------------------------------
 (***************************************************************************)
 (* How the changes of one object reach one target: a webhook, or a bucket  *)
-(* of another cluster.  The code is impl/services/outbox.                       *)
+(* of another cluster.  The code is impl/services/outbox.                  *)
 (*                                                                         *)
 (* The object and its outbox are two linearizable registers, which no step *)
 (* changes together.  A writer announces its change in the outbox, makes   *)
@@ -26,7 +26,7 @@ VARIABLES
     writer,         \* write -> "new", "announced", "changed", or "over": it can do nothing more
     changes,        \* the writes that took effect; the position of each is its generation
     unconfirmed,    \* the writes in the outbox of which it is not known whether they did
-    ready,          \* the generations in the outbox that the target is owed
+    ready,          \* the generations in the outbox that are pending for the target
     sent,           \* the generations that were ever sent
     arrived,        \* the generations that the target has got
     replica         \* those that a destination bucket has applied, in order

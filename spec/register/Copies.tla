@@ -1,27 +1,27 @@
 ------------------------------- MODULE Copies -------------------------------
 (***************************************************************************)
-(* How a node notices that its disk is an old copy, restored from a        *)
+(* How a node notices that its disk was rolled back: restored from a       *)
 (* backup.                                                                 *)
 (*                                                                         *)
 (* An acceptor whose disk is restored from a backup has forgotten what it  *)
 (* promised and accepted since, and does not know it.  So each disk has a  *)
-(* high-water mark that rises now and then, and the other nodes remember   *)
-(* the highest mark that they have seen.  A starting node compares the two *)
-(* before it votes, and treats an old copy as a lost disk (Lose of         *)
-(* Healing).                                                               *)
+(* watermark that rises now and then, and the other nodes remember the     *)
+(* highest watermark that they have seen.  A starting node compares the    *)
+(* two before it votes, and treats a rolled-back disk as a lost disk (Lose *)
+(* of Healing).                                                            *)
 (*                                                                         *)
-(* This cannot recognise every copy.  One that was made after the mark     *)
-(* last rose is indistinguishable from the disk itself, and an older one   *)
-(* is recognised only by nodes that have seen the mark since.  So PutBack  *)
-(* restores only copies that some other node can recognise: what is shown  *)
-(* is that such a copy does no harm.                                       *)
+(* This cannot recognise every copy.  One that was made after the          *)
+(* watermark last rose is indistinguishable from the disk itself, and an   *)
+(* older one is recognised only by nodes that have seen the watermark      *)
+(* since.  So PutBack restores only copies that some other node can        *)
+(* recognise: what is shown is that such a copy does no harm.              *)
 (***************************************************************************)
 EXTENDS Healing
 
 VARIABLES
-    watermark,          \* [Node -> number]  durable: how far each disk has come
-    seen,          \* [Node -> [Node -> number]]  durable: the highest mark that a node has seen of
-                   \* another one's disk
+    watermark,     \* [Node -> number]  durable: how far each disk has come
+    seen,          \* [Node -> [Node -> number]]  durable: the highest watermark that a node has
+                   \* seen of another one's disk
     copy,          \* [Node -> Copy]    the copy that was made of each disk
     asks           \* [Node -> BOOLEAN] whether a node has started but not compared yet: it does
                    \* nothing else before that
@@ -45,13 +45,14 @@ Copy(n) ==
             head |-> head[n], used |-> used[n]]]
     /\ UNCHANGED <<vars, watermark, seen, asks>>
 
-(* The mark rises on its own disk first; otherwise, a crash would leave a disk that looks old. *)
+(* The watermark rises on its own disk first; otherwise, a crash would leave a disk that looks *)
+(* old.                                                                                        *)
 Rise(n) ==
     /\ ~asks[n]
     /\ watermark' = [watermark EXCEPT ![n] = @ + 1]
     /\ UNCHANGED <<vars, seen, copy, asks>>
 
-(* Another node sees the mark, and records it durably. *)
+(* Another node sees the watermark, and records it durably. *)
 See(c, n) ==
     /\ c # n
     /\ ~asks[n]
@@ -78,7 +79,8 @@ PutBack(n) ==
     /\ UNCHANGED <<group, proposed, reads, disk, seen, copy>>
 
 (* Compare with what others have seen.  Marks of a *)
-(* later life are above those of all earlier ones. *)
+(* later disk generation are above those of all    *)
+(* earlier ones.                                   *)
 Compare(n) ==
     /\ asks[n]
     /\ IF \E c \in Node \ {n} : seen[c][n] > watermark[n]

@@ -74,8 +74,9 @@ Floor(r, b, generation) ==
 (* Then whatever was decided with its vote is on the disks of others: it asks enough of them to  *)
 (* overlap with every quorum that it was in, takes over what they have, and votes again.         *)
 
-(* A node's disk is lost, and it begins another life on an empty *)
-(* one.  A node that is no replica has nothing to recover.       *)
+(* A node's disk is lost, and it begins another disk generation *)
+(* on an empty one.  A node that is no replica has nothing to   *)
+(* recover.                                                     *)
 Lose(n) ==
     /\ disk' = [disk EXCEPT ![n] =
            [@ EXCEPT !.generation = @ + 1, !.behind = n \in group.replicas, !.fencedBy = {}]]
@@ -138,11 +139,12 @@ Rejoin(r, b, counted) ==
     /\ disk' = [disk EXCEPT ![r].behind = FALSE]
     /\ UNCHANGED <<group, used, reply, reads>>
 
-(* Begin to ask the others what they have, once all of them know of the new life.  They  *)
-(* answer as they do to a read (Report).  As they have discarded what the node reported  *)
-(* in its earlier lives, no read counts that from now on.  Otherwise, a replica that has *)
-(* answered here could accept an old request late, and a read count both as a quorum,    *)
-(* though this node votes again without knowing of it (spec/FOUND.md).                   *)
+(* Begin to ask the others what they have, once all of them know of the new disk        *)
+(* generation.  They answer as they do to a read (Report).  As they have discarded what *)
+(* the node reported in its earlier disk generations, no read counts that from now on.  *)
+(* Otherwise, a replica that has answered here could accept an old request late, and a  *)
+(* read count both as a quorum, though this node votes again without knowing of it      *)
+(* (spec/FOUND.md).                                                                     *)
 Gather(n, q) ==
     /\ disk[n].behind
     /\ FencedByAll(n)

@@ -10,10 +10,11 @@
 (* There is one path and one list here.  A list decides about each path by *)
 (* what replicas show of it, whatever else is on the page.                 *)
 (*                                                                         *)
-(* The code: impl/node/coordinator/lister.py, impl/node/replica/deletions.py.  *)
+(* The code: impl/node/coordinator/lister.py,                              *)
+(* impl/node/replica/deletions.py.                                         *)
 (*                                                                         *)
 (* Traces have an event for each answer of a replica (Scan), which is      *)
-(* checked against all paths at once, in checker/history/amberio/scans.py.         *)
+(* checked against all paths at once, in checker/history/amberio/scans.py. *)
 (***************************************************************************)
 EXTENDS Healing
 

@@ -18,7 +18,7 @@
 (*    (Bucket).                                                            *)
 (*  - Bodies.  An etag stands for the content.  A head is proposed only    *)
 (*    after a write quorum has stored each part that it names, and parts   *)
-(*    never change, so whoever has the head can find the body.             *)
+(*    never change, so any node that has the head can find the body.       *)
 (*  - Request messages.  Promise and Accept are enabled for every ballot   *)
 (*    ever used, at any time and any number of times.  So a request may    *)
 (*    arrive late, twice, out of order, or never.                          *)
@@ -66,7 +66,8 @@ Max(a, b) == IF a >= b THEN a ELSE b
 Min(a, b) == IF a <= b THEN a ELSE b
 
 (* The ballots that coordinators may use, besides claims, and the *)
-(* names of quorum reads.  Models replace both sets by small ones. *)
+(* names of quorum reads.  Models replace both sets by small      *)
+(* ones.                                                          *)
 Ballot == Nat
 ReadId == Nat
 
@@ -100,10 +101,11 @@ Found(c, counted) ==
 (* The head that an acceptor reports: none, if it has accepted nothing. *)
 Shown(r) == IF accepted[r] = None THEN NoHead ELSE head[r]
 
-(* A node's first life is on its first disk, the second on the next one.  A node that is     *)
-(* `behind` has lost what it had promised and accepted, and does not vote until it has       *)
-(* recovered; `met` are the nodes that have discarded what it reported in its previous life. *)
-(* `epoch` rises once all have: reads count only what it has reported since then.            *)
+(* A node's disk generation is 1 on its first disk, and 2 on the next one.  A node that is  *)
+(* `behind` has lost what it had promised and accepted, and does not vote until it has      *)
+(* recovered; `fencedBy` are the nodes that have discarded what it reported in its previous *)
+(* disk generation.  `epoch` rises once all have: reads count only what it has reported     *)
+(* since then.                                                                              *)
 FirstDisk == [generation |-> 1, behind |-> FALSE, fencedBy |-> {}, epoch |-> 0]
 
 MayVote(r) == r \in group.replicas /\ ~disk[r].behind
@@ -134,7 +136,8 @@ Init ==
 
 (* Begin an attempt at a fresh ballot.  It must be fresh across restarts too; otherwise, *)
 (* two proposals could share a ballot.  A node on a new disk does not know which ballots *)
-(* it has used, so it takes rounds that none of its earlier lives can have used.         *)
+(* it has used, so it takes rounds that none of its earlier disk generations can have    *)
+(* used.                                                                                 *)
 Prepare(c, b) ==
     /\ Owner(b) = c
     /\ ~Claiming(b)
@@ -178,7 +181,7 @@ Claim(c, b, next, change) ==
            [promised |-> Max(b, next), accepted |-> b, head |-> Apply(change, NoHead)]]
     /\ UNCHANGED <<group, reads, disk>>
 
-(* Answer the client: a write quorum has accepted, durably. *)
+(* Respond to the client: a write quorum has accepted, durably. *)
 Acknowledge(c, b, counted) ==
     /\ b \in DOMAIN proposed
     /\ Owner(b) = c

@@ -9,22 +9,22 @@
 (*                                                                         *)
 (* RegisterMC and the other MC modules bound the steps, and have TLC       *)
 (* search them.  Each invariant is refuted by at least one spec mutant     *)
-(* (spec/register/mutants.toml), so that it holds is evidence.               *)
+(* (spec/register/mutants.toml), so that it holds is evidence.             *)
 (***************************************************************************)
 EXTENDS Healing
 
 VARIABLES
     votes,          \* [Node -> set of ballots]: all that an acceptor ever accepted, even if its
-                    \* disk was lost since: clients were answered on the strength of it.  Only
-                    \* what was not chosen by then is gone once nobody counts it any more (HGather)
+                    \* disk was lost since: clients were answered on the strength of it.  Only what
+                    \* was not chosen by then is gone once nobody counts it any more (HGather)
     lineage,        \* ballot -> the writes, in order, that led to the head proposed at it
     observed,       \* the highest generation that any client has seen, by an acknowledgement or a
                     \* read
     attemptStart,   \* [Node -> generation]: `observed` when the coordinator's last attempt began
     start,          \* ballot -> generation: `observed` when the operation proposed at it began
     readStart,      \* read id -> generation: `observed` when the read began
-    responses,        \* the acknowledgements: a set of [ballot, generation]
-    readResponses,    \* read id -> [ballot, generation]
+    responses,      \* the acknowledgements: a set of [ballot, generation]
+    readResponses,  \* read id -> [ballot, generation]
     collected       \* the lineages of the heads that some replica has forgotten
 
 history ==
@@ -105,7 +105,7 @@ Votes(r, b) ==
     /\ UNCHANGED <<lineage, observed, attemptStart, start, readStart,
                    responses, readResponses, collected>>
 
-(* A head is chosen once a write quorum has accepted it, whoever knows of that. *)
+(* A head is chosen once a write quorum has accepted it, even if no node knows that. *)
 Chosen(b) == Cardinality({ r \in group.replicas : b \in votes[r] }) >= group.writeQuorum
 
 HPromise(r, b) == Promise(r, b) /\ UNCHANGED history

@@ -29,7 +29,7 @@ ReplayPromise(e) ==
     /\ Promise(Promise_node(e), Promise_ballot(e))
 
 (* A request has no values that its operation and its condition do not use, and every write has *)
-(* an id.  Otherwise, a trace could describe another request than the one that was carried out. *)
+(* an id.  Otherwise, a trace could describe another request than the one that was executed.    *)
 Canonical(change) ==
     [change EXCEPT
         !.condition = IF change.operation = "read" THEN "none" ELSE @,

@@ -1,7 +1,7 @@
 -------------------------------- MODULE Locks --------------------------------
 (***************************************************************************)
 (* The lock of a version, and what it forbids.  There is no state here:    *)
-(* Retention uses these guards, and manifest.toml compares them    *)
+(* Retention uses these guards, and manifest.toml compares them            *)
 (* with what real nodes decided.  The code is impl/protocol/retention.py.  *)
 (***************************************************************************)
 EXTENDS Integers

@@ -33,7 +33,7 @@ VARIABLES
     stored,     \* "version": the head has it; "garbage": only its bytes are left; "nothing"
     lock,       \* the version's lock
     due,        \* does a lifecycle rule select the version, with the tags that it has now?
-    selection,     \* what the lifecycle worker holds: "nothing", or a "current" or "stale" verdict
+    selection,  \* what the lifecycle worker holds: "nothing", or a "current" or "stale" verdict
     by          \* who made the last change: "client", "bypass" (a client with that right), "rule"
 
 vars == <<now, heard, stored, lock, due, selection, by>>
@@ -87,7 +87,7 @@ Select ==
     /\ selection' = "current"
     /\ UNCHANGED <<now, heard, stored, lock, due, by>>
 
-(* It deletes on the condition that the generation is the one it judged. *)
+(* It deletes on the condition that the generation is the one it checked. *)
 Expire == selection = "current" /\ Remove("rule")
 
 (* Parts are deleted when no version names them, tombstones are heads without versions (Healing), *)

@@ -7,7 +7,7 @@
 (* The restriction to acknowledged objects is needed.  A write that loses  *)
 (* against DeleteBucket is stored for a moment before it is taken back,    *)
 (* and is visible if the bucket is created again in that moment.  S3 has   *)
-(* no such step: see the spec mutant `unacknowledged-objects-count`.              *)
+(* no such step: see the spec mutant `unacknowledged-objects-count`.       *)
 (***************************************************************************)
 EXTENDS BucketMC
 

@@ -98,8 +98,9 @@ Provided(r, found, outcomes) ==
             ELSE IF r.condition = "If-Match" /\ found # r.etag THEN Refuse(412)
             ELSE outcomes
 
-(* A body is intact if all of it arrived and it matches its checksums.  The  *)
-(* condition is evaluated with the write, however long the body took to come. *)
+(* A body is intact if all of it arrived and it matches its checksums.  The *)
+(* condition is evaluated with the write, however long the body took to     *)
+(* come.                                                                    *)
 PutObject(s, r, id) ==
     IF ~r.intact THEN Refuse(400)
     ELSE Provided(r, Current(s, r.key), Write(s, r.key, r.body, id))

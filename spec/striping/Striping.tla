@@ -10,7 +10,7 @@
 (*   deletes it only if the mark is still there.  Telling anybody that it  *)
 (*   has the shard removes the mark.                                       *)
 (*                                                                         *)
-(* So whoever relies on a shard either is known to the holder's later      *)
+(* So a task that relies on a shard either is known to the holder's later  *)
 (* questions, or has spoilt the answers to its earlier ones.               *)
 (*                                                                         *)
 (* A task is one attempt to write, accept, repair or delete.  What this    *)
@@ -27,23 +27,24 @@
 (* Not covered here, but only by the simulator: racks, the stripes of      *)
 (* unfinished uploads, and when a node that is leaving may be removed.     *)
 (*                                                                         *)
-(* StripingMC.tla states the promises.  The code is impl/node/erasure,    *)
+(* StripingMC.tla states the promises.  The code is impl/node/erasure,     *)
 (* and manifest.toml replays its events with these actions.                *)
 (***************************************************************************)
 EXTENDS Codes
 
 VARIABLES
     disk,       \* the copies <<node, index>> that are fsynced
-    corrupt,     \* those of them that no longer match their checksum
+    corrupt,    \* those of them that no longer match their checksum
     wrong,      \* those that match it, but are not what the client's bytes encode to
     tainted,    \* the tasks that have computed such shards
-    seen,       \* <<task, copy>>: the holder has told the task that it has the copy
+    seen,       \* <<task, copy>>: the holder has reported to the task that it has the copy
     verified,   \* those of them for which it has read the copy, and compared its checksum
     marks,      \* <<task, copy>>: the task wants to delete the copy; in the holder's memory
     pins,       \* <<task, replica>>: a head that names the stripe is being accepted; in memory
     admits,     \* those of them for which the replica has found enough shards
     named,      \* the replicas with an accepted head that names the stripe
-    denied      \* <<task, replica>>: the replica has told the task that it has no use for the stripe
+    denied      \* <<task, replica>>: the replica has reported to the task that it has no use for
+                \* the stripe
 
 files == <<disk, corrupt, wrong>>
 vars == <<files, tainted, seen, verified, marks, pins, admits, named, denied>>
@@ -59,8 +60,8 @@ Unmarked(S) == {p \in marks : p[2] \notin S}
 -----------------------------------------------------------------------------
 (* Holders.                                                                *)
 
-(* A shard's name says what it must contain, so to store it twice, or on   *)
-(* two nodes, is harmless.  A good copy is kept, a corrupt one replaced.    *)
+(* A shard's name says what it must contain, so to store it twice, or on *)
+(* two nodes, is harmless.  A good copy is kept, a corrupt one replaced. *)
 StoreShard(t, s) ==
     /\ disk' = disk \cup {s}
     /\ corrupt' = corrupt \ {s}

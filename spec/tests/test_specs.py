@@ -4,7 +4,7 @@ from typing import Final
 
 import pytest
 
-from checker.cli.model_command import SPECS
+from checker.cli.model import SPECS
 from checker.modelcheck import model, results
 from checker.tla import tla_source, tlc
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from checker.cli.model_command import SPECS
+from checker.cli.model import SPECS
 from checker.modelcheck import model
 from checker.tla import tlc, tlc_config
 from checker.tla.tlc_patch import LAZY_FUNCTION

@@ -1,8 +1,8 @@
 ------------------------------ MODULE Tiering ------------------------------
 (***************************************************************************)
 (* One path's object in the archive: an external store behind the cluster  *)
-(* that fails, lags and loses answers.  To ship, a node reads the head by  *)
-(* a quorum, looks at what the archive holds, and sends the head there to  *)
+(* that fails, lags and loses responses.  To ship, a node reads the head   *)
+(* by a quorum, probes what the archive holds, and sends the head there to *)
 (* replace what it saw, on condition that this is still there.  Any node   *)
 (* may ship, and two may at once.                                          *)
 (*                                                                         *)
@@ -10,14 +10,14 @@
 (* bytes may come again.  So the condition of a long-delayed request may   *)
 (* hold by accident, and an old body replace a new one that has the bytes  *)
 (* of a still older one.  Hence a body may be evicted from the disks only  *)
-(* when its archive record is finalized: no older request can be alive.  A   *)
-(* request's lifetime begins when its head is read, and not at the look: a *)
-(* node that read a head long ago and looks only now would send an old     *)
+(* when its archive record is finalized: no older request can be alive.  A *)
+(* request's lifetime begins when its head is read, and not at the probe:  *)
+(* a node that read a head long ago and probes only now would send an old  *)
 (* request, too.                                                           *)
 (*                                                                         *)
 (* The archive itself is not here, nor is the register.  An action changes *)
 (* only what one node knows, and facts that nodes report to each other, so *)
-(* a look may find anything.  That is sound for a replay, as the archive   *)
+(* a probe may find anything.  That is sound for a replay, as the archive  *)
 (* leaves no trace; TieringMC adds an archive, its requests, and a chain   *)
 (* of heads, and shows that nothing is lost.  TieringTrace replays what    *)
 (* nodes really did, beside what they did to the register: hence the names *)
@@ -27,14 +27,15 @@
 EXTENDS Integers
 
 VARIABLES
-    probed,        \* [node -> Probe]        the node's last look, until it has led to a request
-    shipping,      \* [node -> generation]  what it has sent and not had an answer to; 0 for nothing
+    probed,        \* [node -> Probe]       the node's last probe, until it has led to a request
+    shipping,      \* [node -> generation]  what it has sent and not had a response to; 0 for
+                   \* nothing
     knows,         \* [node -> generation]  what the archive holds, according to the node's last
-                   \* look or answer
+                   \* probe or response
     archived,      \* [node -> generation]  durable: what the archive is recorded to hold, or
                    \* something newer
-    finalized,       \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
-                     \* more
+    finalized,     \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
+                   \* more
     sent,          \* the generations of all bodies ever sent: those that an object of ours may have
     recorded       \* [generation, finalized]: all that any node has recorded, and may report to the
                    \* others
@@ -48,14 +49,15 @@ ObjectFound == [present : BOOLEAN, generation : Nat, etag : Nat]
 
 NoObject == [present |-> FALSE, generation |-> 0, etag |-> 0]
 
-(* A look: both of these, with the record at that time. *)
+(* A probe: both of these, with the record at that time. *)
 NoProbe == [head   |-> [generation |-> 0, deleted |-> FALSE, etag |-> 0],
             found  |-> NoObject,
             record |-> 0]
 
-(* What a look shows the archive to hold.  An object from elsewhere has generation *)
-(* 0.  If the head is deleted, an empty archive is just what that head should      *)
-(* leave there; for any other head, it may be left by anything that was deleted.   *)
+(* What a probe shows the archive to hold.  An object from elsewhere has          *)
+(* generation 0.  If the head is deleted, an empty archive is just what that head *)
+(* should leave there; for any other head, it may be left by anything that was    *)
+(* deleted.                                                                       *)
 Shows(probe) ==
     CASE probe.found.present                       -> probe.found.generation
       [] ~probe.found.present /\ probe.head.deleted  -> probe.head.generation
@@ -77,8 +79,8 @@ TieringInit(nodes) ==
     /\ recorded = {}
 
 -----------------------------------------------------------------------------
-(* Look at the archive, with the head that a quorum reported before.  An object  *)
-(* that claims one of our generations was sent by one of our nodes.  A look      *)
+(* Probe the archive, with the head that a quorum reported before.  An object    *)
+(* that claims one of our generations was sent by one of our nodes.  A probe     *)
 (* abandons whatever this node is still waiting for: that answer may never come. *)
 Probe(n, head, found) ==
     /\ head.generation > 0
@@ -90,10 +92,11 @@ Probe(n, head, found) ==
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
     /\ UNCHANGED <<archived, finalized, sent, recorded>>
 
-(* Send the head that was read: only over something older, and on condition that the      *)
-(* archive still holds what was seen.  A look is good for one request: after that, only   *)
-(* another look can show whether it arrived.  And it must be sent soon after the head was *)
-(* read; otherwise, the request may be alive when others rely on its being dead (Finalize). *)
+(* Send the head that was read: only over something older, and on condition that the     *)
+(* archive still holds what was seen.  A probe is good for one request: after that, only *)
+(* another probe can show whether it arrived.  And it must be sent soon after the head   *)
+(* was read; otherwise, the request may be alive when others rely on its being dead      *)
+(* (Finalize).                                                                           *)
 Ship(n, condition, inTime) ==
     /\ inTime
     /\ probed[n].head.generation > probed[n].found.generation
@@ -104,12 +107,12 @@ Ship(n, condition, inTime) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ UNCHANGED <<knows, archived, finalized, recorded>>
 
-(* A look that leads to nothing is forgotten: there was nothing to do, or it is too old. *)
+(* A probe that leads to nothing is forgotten: there was nothing to do, or it is too old. *)
 GiveUp(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded>>
 
-(* The archive answers that it has carried out the request. *)
+(* The archive answers that it has executed the request. *)
 Shipped(n, generation) ==
     /\ generation > 0
     /\ generation = shipping[n]
@@ -118,10 +121,11 @@ Shipped(n, generation) ==
     /\ UNCHANGED <<probed, archived, finalized, sent, recorded>>
 
 -----------------------------------------------------------------------------
-(* Record what the archive holds, because of an answer, a look, or another node's      *)
-(* record.  Nothing came before the first generation, so no older request can be       *)
-(* alive.  And what is finalized once is finalized for all nodes, as nothing older is ever *)
-(* sent again.  A record only grows, because reports from other nodes may be late.     *)
+(* Record what the archive holds, because of a response, a probe, or another node's   *)
+(* record.  Nothing came before the first generation, so no older request can be      *)
+(* alive.  And what is finalized once is finalized for all nodes, as nothing older is *)
+(* ever sent again.  A record only grows, because reports from other nodes may be     *)
+(* late.                                                                              *)
 Confirm(n, generation, by, isFinalized) ==
     /\ by = "learned" => [generation |-> generation, finalized |-> isFinalized] \in recorded
     /\ by # "learned" => generation = knows[n]
@@ -132,7 +136,7 @@ Confirm(n, generation, by, isFinalized) ==
     /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> isFinalized]}
     /\ UNCHANGED <<probed, shipping, knows, sent>>
 
-(* Another look, a request's maximum lifetime after the record was    *)
+(* Another probe, a request's maximum lifetime after the record was   *)
 (* made: every request for a head that was read before is dead, and   *)
 (* the archive still holds what is recorded.  So it will from now on. *)
 Finalize(n, generation, waited) ==
@@ -167,10 +171,11 @@ Evict(n, generation, isUploading) ==
     /\ UNCHANGED tieringVars
 
 (* A replica forgets a head without versions (Collect of Healing), and its archive record  *)
-(* with it.  After that, no node is left to ship the deletion again, so it must be finalized *)
-(* in the archive, unless the path is not archived: whatever a late request restored would *)
-(* stay there.  `generation` is the deletion's.  It is 0 for a vacant head, which is none: *)
-(* either nothing was ever written, or some replica has already forgotten the deletion.    *)
+(* with it.  After that, no node is left to ship the deletion again, so it must be         *)
+(* finalized in the archive, unless the path is not archived: whatever a late request      *)
+(* restored would stay there.  `generation` is the deletion's.  It is 0 for a vacant head, *)
+(* which is none: either nothing was ever written, or some replica has already forgotten   *)
+(* the deletion.                                                                           *)
 ForgetRecord(n, generation, isTiered) ==
     /\ archived[n] = 0 => (generation = 0 \/ ~isTiered)
     /\ archived[n] > 0 => archived[n] >= generation
@@ -184,8 +189,9 @@ Respond(n, generation) ==
     /\ knows[n] >= generation
     /\ UNCHANGED tieringVars
 
-(* A process dies and comes back: its records are     *)
-(* durable, but its looks and requests are forgotten. *)
+(* A process dies and comes back: its records are *)
+(* durable, but its probes and requests are       *)
+(* forgotten.                                     *)
 Forget(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
@@ -198,7 +204,7 @@ LoseRecord(n) ==
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
 
-(* A node's disk is lost, and its archive records with it: it looks at the archive again. *)
+(* A node's disk is lost, and its archive records with it: it probes the archive again. *)
 ForgetAll(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]

@@ -5,7 +5,7 @@
 (* that happened to a path.                                                *)
 (*                                                                         *)
 (* The archive is external and leaves no trace, and the accesses of two    *)
-(* nodes to it have no order.  So no event is judged by what another node  *)
+(* nodes to it have no order.  So no event is checked by what another node *)
 (* saw there.  Each event reads and changes what its own node knows, and   *)
 (* facts established by its causes, which only grow: a head that was       *)
 (* proposed, a body that was sent (the object names the Ship that wrote    *)

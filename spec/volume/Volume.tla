@@ -20,8 +20,8 @@
 (*  - The objects that hold maps and contents, and their deletion: see     *)
 (*    Sharing.tla.                                                         *)
 (*                                                                         *)
-(* VolumeMC.tla states the promises.  The code is impl/services/volumes, and        *)
-(* manifest.toml replays its events with these actions.                    *)
+(* VolumeMC.tla states the promises.  The code is impl/services/volumes,   *)
+(* and manifest.toml replays its events with these actions.                *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, TLC
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from checker.cli.exit_codes import ExitCodes
+from checker.cli.program import ExitCodes
 
 EXIT_CODES: Final = {
     "run": ExitCodes(

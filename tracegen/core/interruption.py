@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-from checker.signals import stop_signals
+from checker.terminal import stop_signals
 from tracegen.core.errors import HarnessError
 
 T = TypeVar("T")

@@ -22,7 +22,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from checker.dask_cluster import Call, DaskCluster, connect
+from checker.dask_cluster import DaskCluster, RemoteCall, connect
 from checker.errors import CannotCheck
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
@@ -121,7 +121,7 @@ class SeedSearch:
 
     def _on_cluster(self, cluster: DaskCluster, chunks: Iterable[Chunk]) -> Iterator[RunResult]:
         calls = (
-            Call(
+            RemoteCall(
                 f"{chunk[0][0].name} to {chunk[-1][0].name}",
                 call_with,
                 (self.mutants, _run_packed, chunk, self.mutants),

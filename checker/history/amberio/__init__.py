@@ -1,6 +1,6 @@
 """The history model `generations` (see model.py): is each path linearizable, if every write makes one generation?
 
-Answers carry generations, so this takes a sort and not a search. Let e(g) be the instant at which generation g took
+Responses carry generations, so this takes a sort and not a search. Let e(g) be the instant at which generation g took
 effect. An operation that was answered with g returned after e(g). An operation that was answered with less than g was
 invoked before e(g), and so was the write that made g. Such instants exist, in order, if and only if for each g
 
@@ -8,13 +8,13 @@ invoked before e(g), and so was the write that made g. Such instants exist, in o
     is not after
     the earliest return of all operations answered with g or more.
 
-Each generation is made by one write. Its answer identifies it; if the answer was lost, the body that readers saw does;
-if nobody read it, some write with an unknown outcome must be left over for it. In addition, a generation has one
+Each generation is made by one write. Its response identifies it; if the response was lost, the body that readers saw
+does; if nobody read it, some write with an unknown outcome must be left over for it. In addition, a generation has one
 content, a write id makes one generation, and preconditions hold on the generation before. A refused precondition must
 fail on some generation that may have been current while it was being decided.
 
 A delete of something already deleted is answered with the tombstone that it found, so a tombstone may have several
-claimants. The delete of a version may have made the generation in its answer, or have found the version already gone
+claimants. The delete of a version may have made the generation in its response, or have found the version already gone
 there.
 
 A version is named by the generation that made it, and exists from then until a delete of it takes effect. Everything
@@ -26,7 +26,7 @@ skipped then need no maker (forgetting.py).
 
 The modules: generations.py collects what is known, makers.py decides which write made what, order.py checks the
 inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by
-itself, rewrites.py finds what nodes wrote by themselves, served.py compares the answers with the nodes' traces,
+itself, rewrites.py finds what nodes wrote by themselves, served.py compares the responses with the nodes' traces,
 requests.py what nodes did for each request with its outcome, contents.py what reads returned with what was proposed,
 scans.py what replicas answered to lists with what they had accepted, and archive.py what arrived at the archive with
 what nodes sent.

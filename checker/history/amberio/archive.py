@@ -77,7 +77,7 @@ def check(run: Path, keys: ArchiveKeys) -> list[str]:
         writes = msgspec.json.Decoder(Arrival).decode_lines((run / RECORD).read_bytes())
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CannotCheck(f"{run / RECORD}: {error}; run.json says that the run has this record") from error
-    return list(islice(accusations(writes, archive_events(run / "traces"), keys), LINES_MAX))
+    return list(islice(contradictions(writes, archive_events(run / "traces"), keys), LINES_MAX))
 
 
 def archive_events(traces: Path) -> list[ArchiveEvent]:
@@ -87,16 +87,16 @@ def archive_events(traces: Path) -> list[ArchiveEvent]:
     return [decode(line) for file in files for _, line in lines_of(file.read_bytes(), _KINDS)]
 
 
-def accusations(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys: ArchiveKeys) -> Iterator[str]:
+def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys: ArchiveKeys) -> Iterator[str]:
     """One line for each contradiction. `writes` are in order of arrival; keys outside `keys` are ignored."""
     ships: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
     deletions: defaultdict[str, set[int]] = defaultdict(set)
-    doubts: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
+    invalidations: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
     for each in events:
         if each.event == "Ship":
             ships[each.path].append(each)
         elif each.event == "Invalidate" and each.path.startswith(keys.paths):
-            doubts[each.path].append(each)
+            invalidations[each.path].append(each)
         elif each.deleted:
             deletions[each.path].add(each.generation)
     arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
@@ -107,14 +107,14 @@ def accusations(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys:
     for path, own in sorted(arrived.items()):
         sent = {ship.id: ship for ship in ships[path]}
         yield from filter(None, (_is_as_sent(path, write, sent) for write in own))
-    for path in sorted(arrived.keys() | doubts.keys()):
+    for path in sorted(arrived.keys() | invalidations.keys()):
         done = list(_done(arrived[path], ships[path]))
         yield from (f"the archive went back: {path} {step}" for step in _removed_newer(done))
-        for doubt in doubts[path]:
-            if not _is_explained(doubt.was_archived, done, doubt.was_archived in deletions[path]):
+        for invalidation in invalidations[path]:
+            if not _is_explained(invalidation.was_archived, done, invalidation.was_archived in deletions[path]):
                 yield (
-                    f"{doubt.id} doubts that the archive has generation {doubt.was_archived} of {path}, and no older "
-                    "write came late there: what was on record never was true"
+                    f"{invalidation.id} invalidates generation {invalidation.was_archived} of {path}, but no older "
+                    "write reached the archive late: the record was never true"
                 )
 
 

@@ -21,7 +21,7 @@ SERVER_ERROR: Final = 500
 
 
 def check(operations: Iterable[ObjectOperation]) -> list[Anomaly]:
-    """The faults in each client's lines."""
+    """The anomalies in each client's lines."""
     by_client: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     anomalies: list[Anomaly] = []
     for operation in operations:
@@ -34,7 +34,7 @@ def check(operations: Iterable[ObjectOperation]) -> list[Anomaly]:
             anomalies += _check_response(operation)
         if operation.generation == 0 and operation.deleted:
             anomalies.append(
-                operation.anomaly("client", "its answer reports the deletion of a path that was never written")
+                operation.anomaly("client", "its response reports the deletion of a path that was never written")
             )
         if operation.kind == "get" and operation.condition != "none":
             anomalies += _check_condition(operation)
@@ -72,7 +72,7 @@ def _check_outcome(read: ObjectOperation) -> Iterator[Anomaly]:
         yield read.anomaly("client", f"its outcome is ok, but its status {read.status}")
     found = read.generation, read.sha256, read.paths, read.listed, read.versions
     if read.outcome == "failed" and any(each is not None for each in found):
-        yield read.anomaly("client", "it failed, but has an answer")
+        yield read.anomaly("client", "it failed, but has a response")
 
 
 def _check_response(operation: ObjectOperation) -> Iterator[Anomaly]:
@@ -86,7 +86,7 @@ def _check_response(operation: ObjectOperation) -> Iterator[Anomaly]:
         )
     is_absent = operation.deleted or not operation.generation or (operation.status or 0) >= REDIRECTION
     if operation.kind == "get" and operation.sha256 is not None and is_absent:
-        yield operation.anomaly("client", "it was shown a body, though its answer says that there is none")
+        yield operation.anomaly("client", "it was shown a body, though its response says that there is none")
 
 
 def _check_condition(read: ObjectOperation) -> Iterator[Anomaly]:

@@ -1,6 +1,6 @@
 """Checks what reads returned against what the traces proposed.
 
-The history alone cannot tell what a generation holds if the answer to its write was lost, nor which write made the
+The history alone cannot tell what a generation holds if the response to its write was lost, nor which write made the
 null version.
 """
 
@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterator, Sequence
 
 from checker.history.amberio.generations import NULL_VERSION
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.traced import Served, TracedEvent
+from checker.history.amberio.traced import TracedEvent, TracedResponses
 
 
-def check(served: Served, operations: Sequence[ObjectOperation]) -> Iterator[tuple[ObjectOperation, str]]:
+def check(served: TracedResponses, operations: Sequence[ObjectOperation]) -> Iterator[tuple[ObjectOperation, str]]:
     """Each read that returned something other than its generation had, and what."""
     succeeded = [each for each in operations if each.outcome == "ok"]
     bodies = {(each.path, each.etag): each.sha256 for each in succeeded if each.sha256 and each.of_version is None}
@@ -44,7 +44,7 @@ def _check_null_version(
         yield from _check_content(read, makers)
 
 
-def _null_makers(served: Served, paths: Collection[str]) -> dict[tuple[str, int], list[TracedEvent]]:
+def _null_makers(served: TracedResponses, paths: Collection[str]) -> dict[tuple[str, int], list[TracedEvent]]:
     """By path and generation, the proposals that may have made its null version; none if the traces begin later.
 
     Only one proposal of each generation was chosen, so earlier makers count until all of one make a null version.

@@ -2,8 +2,8 @@
 
 A tombstone that every replica has may be forgotten (spec/register/Healing.tla, Collect). Any later read is answered
 with generation 0, as if nothing had ever been there. That is as good as the tombstone if such a tombstone was
-forgotten; otherwise it is a fault. The next write continues above all generations forgotten in the path's slot, so it
-may skip some that nobody ever proposed.
+forgotten; otherwise it is an anomaly. The next write continues above all generations forgotten in the path's slot, so
+it may skip some that nobody ever proposed.
 """
 
 from bisect import bisect_left, insort
@@ -79,15 +79,15 @@ def understood(
     """The same operations and lists, with "nothing was ever there" replaced by a forgotten tombstone: the first one
     that is not older than what other clients had already been answered."""
     listed = list(listed)
-    answered: list[tuple[int, int]] = []
+    returned: list[tuple[int, int]] = []
     for number, operation in [(each.generation or 0, each) for each in operations] + listed:
         if number > 0 and operation.outcome == "ok" and operation.return_us is not None:
-            insort(answered, (operation.return_us, number))
+            insort(returned, (operation.return_us, number))
     newest = 0
-    so_far = [newest := max(newest, number) for _, number in answered]
+    so_far = [newest := max(newest, number) for _, number in returned]
 
     def tombstone(operation: ObjectOperation) -> int:
-        before = bisect_left(answered, (operation.invoke_us, 0))
+        before = bisect_left(returned, (operation.invoke_us, 0))
         least = so_far[before - 1] if before else 0
         return next((number for number in (0, *known.tombstones) if number >= least), 0)
 

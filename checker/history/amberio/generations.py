@@ -18,7 +18,7 @@ MAKES_A_VERSION: Final = frozenset({"put", "copy", "mark"})
 
 
 class Content(NamedTuple):
-    """What an answer shows of a path, or of a version of it; None for anything that it does not include."""
+    """What a response shows of a path, or of a version of it; None for anything that it does not include."""
 
     deleted: bool | None
     etag: str | None = None
@@ -36,7 +36,7 @@ class Generation:
         "claimants",
         "deleted",
         "etag",
-        "first_answered",
+        "first_returned",
         "last_asked",
         "maker",
         "modified",
@@ -52,7 +52,7 @@ class Generation:
         self.begun: ObjectOperation | None = None  # of the writes that may have made it, the one invoked first
         self.claimants: list[ObjectOperation] = []  # deletes, one of which made it
         self.visitors: list[ObjectOperation] = []  # deletes of a version, one of which may have made it
-        self.first_answered: ObjectOperation | None = None  # of the operations answered with it, the first to return
+        self.first_returned: ObjectOperation | None = None  # of the operations answered with it, the first to return
         self.last_asked: ObjectOperation | None = None  # of those that saw it as the current one, the last invoked
         self.scenario: ObjectOperation | None = None  # the operation that showed the following
         self.deleted: bool | None = None
@@ -66,19 +66,19 @@ class Generation:
     def content(self) -> Content:
         return Content(self.deleted, self.etag, self.sha256, self.size_bytes, self.note, self.modified)
 
-    def answered(self, operation: ObjectOperation) -> None:
-        if self.first_answered is None or returned_us(operation) < returned_us(self.first_answered):
-            self.first_answered = operation
+    def returned(self, operation: ObjectOperation) -> None:
+        if self.first_returned is None or returned_us(operation) < returned_us(self.first_returned):
+            self.first_returned = operation
 
     def seen(self, operation: ObjectOperation) -> None:
         """Record that the operation was answered with this as the current generation."""
-        self.answered(operation)
+        self.returned(operation)
         if self.last_asked is None or operation.invoke_us > self.last_asked.invoke_us:
             self.last_asked = operation
 
 
 class Sighting(NamedTuple):
-    """An answer reported that a version exists, or does not, at some generation from `first` to `last`."""
+    """A response reported that a version exists, or does not, at some generation from `first` to `last`."""
 
     version: int
     is_there: bool
@@ -91,7 +91,7 @@ def returned_us(operation: ObjectOperation) -> int:
     return AFTER_ALL if operation.return_us is None else operation.return_us
 
 
-class Known:
+class PathHistory:
     """All that clients learned of one path. `written` has the digests of all bodies that clients wrote anywhere.
 
     attempts: operations by write id, without those that failed. spare: writes that may have made a generation, but it
@@ -138,7 +138,7 @@ class Known:
         return found
 
     def show(self, number: int, shown: Content, operation: ObjectOperation) -> None:
-        """Record the content that an answer shows for a generation; it must be the same in every answer."""
+        """Record the content that a response shows for a generation; it must be the same in every response."""
         generation = self.of(number)
         if generation.scenario is None:
             generation.scenario = operation
@@ -170,7 +170,7 @@ class Known:
         if version == NULL_VERSION:
             return
         self.made_versions.setdefault(version, operation)
-        self.of(version).answered(operation)
+        self.of(version).returned(operation)
         self.show(version, shown, operation)
 
     def _sort(self, operation: ObjectOperation) -> None:

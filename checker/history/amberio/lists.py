@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from checker.history.amberio.generations import NULL_VERSION, Content, Generation, Known, Sighting
+from checker.history.amberio.generations import NULL_VERSION, Content, Generation, PathHistory, Sighting
 from checker.history.amberio.operations import ListedVersion, ObjectOperation
-from checker.history.amberio.order import Order
+from checker.history.amberio.order import GenerationOrder
 from checker.history.amberio.preconditions import is_live
 
-Judged = Mapping[str, Order]
+Orders = Mapping[str, GenerationOrder]
 
 
 def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
@@ -19,7 +19,7 @@ def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
     return found
 
 
-def check(checked: Judged, lists: Sequence[ObjectOperation]) -> None:
+def check(checked: Orders, lists: Sequence[ObjectOperation]) -> None:
     """Check each list against each path that it should have. What it shows of versions is left to versions.check."""
     for operation in lists:
         if operation.listed is not None:
@@ -33,7 +33,7 @@ def check(checked: Judged, lists: Sequence[ObjectOperation]) -> None:
                     _see_versions(order, operation, by_path.get(path, []))
 
 
-def _check_objects(checked: Judged, operation: ObjectOperation, etags: Mapping[str, str]) -> None:
+def _check_objects(checked: Orders, operation: ObjectOperation, etags: Mapping[str, str]) -> None:
     for path, order in checked.items():
         if not path.startswith(operation.path):
             continue
@@ -49,12 +49,12 @@ def _check_objects(checked: Judged, operation: ObjectOperation, etags: Mapping[s
             what = "not there" if etag is None else f"there with etag {etag}"
             order.known.report(
                 "listed-rightly",
-                f"{operation.id} (list) was told that the path is {what}, which it was not at any moment meanwhile",
+                f"{operation.id} (list) reported that the path is {what}, which it was not at any moment meanwhile",
                 operation,
             )
 
 
-def _see_versions(order: Order, operation: ObjectOperation, listed: Sequence[ListedVersion]) -> None:
+def _see_versions(order: GenerationOrder, operation: ObjectOperation, listed: Sequence[ListedVersion]) -> None:
     known = order.known
     first, last = order.numbers[order.window(operation)[0]], order.newest_in(operation)
     there = {version.version for version in listed}
@@ -65,13 +65,13 @@ def _see_versions(order: Order, operation: ObjectOperation, listed: Sequence[Lis
         known.sightings.append(Sighting(version_id, False, first, last, operation))
 
 
-def _see(known: Known, sighting: Sighting, version: ListedVersion) -> None:
+def _see(known: PathHistory, sighting: Sighting, version: ListedVersion) -> None:
     known.sightings.append(sighting)
     known.made_versions.setdefault(version.version, sighting.operation)
     known.show(version.version, Content(version.deleted, version.etag), sighting.operation)
 
 
-def check_copies(checked: Judged, copies: Sequence[ObjectOperation]) -> None:
+def check_copies(checked: Orders, copies: Sequence[ObjectOperation]) -> None:
     """A copy has the content of its source. If that was uploaded in parts, the etag differs, but not the bytes."""
     for copy in copies:
         assert copy.generation is not None and copy.source is not None
@@ -91,7 +91,7 @@ def check_copies(checked: Judged, copies: Sequence[ObjectOperation]) -> None:
                 copy.source_version, source.known.generations[copy.source_version]
             )
         else:
-            # the null version, if named, was current at some time, but no answer shows when
+            # the null version, if named, was current at some time, but no response shows when
             has_source = copy.source_version is not None or checked[copy.source].may_have_found(copy, is_source)
         if not has_source:
             checked[copy.path].known.report(

@@ -12,41 +12,41 @@ from checker.history.amberio.generations import (
     NULL_VERSION,
     Content,
     Generation,
-    Known,
+    PathHistory,
     content_of,
     returned_us,
 )
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.order import Order
+from checker.history.amberio.order import GenerationOrder
 
 HOLD_ON_OBJECTS_ONLY: Final = frozenset({"exists", "etag_is", "generation_is"})
-"""A delete with one of these conditions made the generation in its answer, unless it is the one that it found."""
+"""A delete with one of these conditions made the generation in its response, unless it is the one that it found."""
 
 
-def settle(known: Known) -> None:
+def resolve(known: PathHistory) -> None:
     """Determine the write that made each generation, as far as possible, and which writes are left over."""
     for attempts in known.attempts.values():
-        _settle_write(known, attempts)
-    _settle_tombstones(known)
-    _settle_by_content(known)
-    _settle_visited(known)
-    _settle_amended(known)
+        _resolve_write(known, attempts)
+    _resolve_tombstones(known)
+    _resolve_by_content(known)
+    _resolve_visited(known)
+    _resolve_amended(known)
 
 
-def _settle_write(known: Known, attempts: list[ObjectOperation]) -> None:
-    """Settle all operations with one write id: a write, and later retries of it by clients."""
+def _resolve_write(known: PathHistory, attempts: list[ObjectOperation]) -> None:
+    """Resolve all operations with one write id: a write, and later retries of it by clients."""
     first = min(attempts, key=lambda operation: operation.invoke_us)
-    answered = [operation for operation in attempts if operation.outcome == "ok" and operation.generation is not None]
-    if not answered:
+    returned = [operation for operation in attempts if operation.outcome == "ok" and operation.generation is not None]
+    if not returned:
         known.spare.append(first)
     elif first.kind in MAKES_A_VERSION or first.kind == "tag":
-        _settle_made(known, first, answered)
+        _resolve_made(known, first, returned)
     else:
-        for operation in answered:
-            _settle_delete(known, operation)
+        for operation in returned:
+            _resolve_delete(known, operation)
 
 
-def _settle_delete(known: Known, operation: ObjectOperation) -> None:
+def _resolve_delete(known: PathHistory, operation: ObjectOperation) -> None:
     number = operation.generation
     assert number is not None
     generation = known.of(number)
@@ -61,12 +61,12 @@ def _settle_delete(known: Known, operation: ObjectOperation) -> None:
         generation.claimants.append(operation)
 
 
-def _settle_made(known: Known, first: ObjectOperation, answered: list[ObjectOperation]) -> None:
-    number = min(operation.generation or 0 for operation in answered)
-    for operation in answered:
+def _resolve_made(known: PathHistory, first: ObjectOperation, returned: list[ObjectOperation]) -> None:
+    number = min(operation.generation or 0 for operation in returned)
+    for operation in returned:
         assert operation.generation is not None
         generation = known.of(operation.generation)
-        generation.answered(operation)
+        generation.returned(operation)
         if operation.kind in MAKES_A_VERSION:
             known.show(operation.generation, content_of(operation), operation)
             _check_name(known, operation)
@@ -75,7 +75,7 @@ def _settle_made(known: Known, first: ObjectOperation, answered: list[ObjectOper
                 "write-once",
                 f"the write id {operation.write_id} was answered with generation {number}, "
                 f"and in {operation.id} with generation {operation.generation}",
-                *answered,
+                *returned,
             )
             generation.begun = first
     generation = known.of(number)
@@ -89,13 +89,13 @@ def _settle_made(known: Known, first: ObjectOperation, answered: list[ObjectOper
     generation.maker = generation.begun = first
 
 
-def _check_name(known: Known, operation: ObjectOperation) -> None:
+def _check_name(known: PathHistory, operation: ObjectOperation) -> None:
     """A versioned write makes a version named by its generation; any other write makes the null version."""
     version = operation.version or NULL_VERSION
     if version != (operation.generation if operation.versioned else NULL_VERSION):
         known.report(
             "version-named",
-            f"{operation.id} ({operation.kind}) made generation {operation.generation} and was told that this is "
+            f"{operation.id} ({operation.kind}) made generation {operation.generation} and saw that this is "
             f"version {version or 'null'}",
             operation,
         )
@@ -103,7 +103,7 @@ def _check_name(known: Known, operation: ObjectOperation) -> None:
         known.made_versions.setdefault(version, operation)
 
 
-def _settle_tombstones(known: Known) -> None:
+def _resolve_tombstones(known: PathHistory) -> None:
     """Find the maker of each tombstone: the claimant whose precondition held; without one, it may be any of them."""
     unknown = min((each for each in known.spare if _may_delete(each)), key=_invoked_us, default=None)
     late: list[ObjectOperation] = []
@@ -138,7 +138,7 @@ def _settle_tombstones(known: Known) -> None:
     known.spare += late
 
 
-def _settle_by_content(known: Known) -> None:
+def _resolve_by_content(known: PathHistory) -> None:
     """Match puts of unknown outcome with the bodies that were read: a read shows which generation a put made."""
     by_body: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     for operation in sorted(known.spare, key=_invoked_us, reverse=True):
@@ -146,7 +146,7 @@ def _settle_by_content(known: Known) -> None:
             by_body[operation.sha256].append(operation)
     unique = {sha256 for sha256, candidates in by_body.items() if len(candidates) == 1}
     is_shown_again = any(_may_show_again(each) for each in known.spare)
-    answered_by_us = _answered_by_us(known)
+    returned_by_us = _returned_by_us(known)
     for number in sorted(known.generations):
         generation = known.generations[number]
         if generation.begun is not None or generation.deleted is not False or generation.sha256 is None:
@@ -159,24 +159,24 @@ def _settle_by_content(known: Known) -> None:
             # it: it is the least useful for generations that nobody read.
             generation.begun = candidates[-1]
             generation.maker = generation.begun if generation.sha256 in unique else None
-            taken = next((each for each in candidates if each.invoke_us <= answered_by_us[number]), generation.begun)
+            taken = next((each for each in candidates if each.invoke_us <= returned_by_us[number]), generation.begun)
             candidates.remove(taken)
             known.spare.remove(taken)
         elif not _shows_again(known, number, generation):
-            _fault_unwritten_body(known, number, generation)
+            _report_unwritten_body(known, number, generation)
 
 
-def _answered_by_us(known: Known) -> dict[int, int]:
-    """The earliest time at which an answer had each generation, or a later one."""
-    answered_us, earliest_us = {}, AFTER_ALL
+def _returned_by_us(known: PathHistory) -> dict[int, int]:
+    """The earliest time at which a response had each generation, or a later one."""
+    response_us, earliest_us = {}, AFTER_ALL
     for number in sorted(known.generations, reverse=True):
-        first = known.generations[number].first_answered
+        first = known.generations[number].first_returned
         earliest_us = min(earliest_us, AFTER_ALL if first is None else returned_us(first))
-        answered_us[number] = earliest_us
-    return answered_us
+        response_us[number] = earliest_us
+    return response_us
 
 
-def _shows_again(known: Known, number: int, generation: Generation) -> bool:
+def _shows_again(known: PathHistory, number: int, generation: Generation) -> bool:
     """Can this body, written before, have reappeared through a copy, a tag, or the delete of a newer version?"""
     if generation.sha256 not in known.written:
         return False
@@ -191,7 +191,7 @@ def _may_show_again(write: ObjectOperation) -> bool:
     return write.kind in ("copy", "tag") or write.of_version is not None
 
 
-def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> None:
+def _report_unwritten_body(known: PathHistory, number: int, generation: Generation) -> None:
     scenario = generation.scenario
     assert scenario is not None
     generation.begun = scenario  # so that it is reported only once
@@ -222,7 +222,7 @@ def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> 
     )
 
 
-def _settle_visited(known: Known) -> None:
+def _resolve_visited(known: PathHistory) -> None:
     """Generations that deletes of versions were answered with: made by one of those, or by an unknown write."""
     earliest = min(known.spare, key=_invoked_us, default=None)
     late: list[ObjectOperation] = []
@@ -240,7 +240,7 @@ def _settle_visited(known: Known) -> None:
     known.spare += late
 
 
-def _settle_amended(known: Known) -> None:
+def _resolve_amended(known: PathHistory) -> None:
     """A generation made by a tag has the same content as the one before it."""
     for number in sorted(known.generations):
         generation, before = known.generations[number], known.generations.get(number - 1)
@@ -262,7 +262,7 @@ def _settle_amended(known: Known) -> None:
             known.show(number - 1, generation.content, generation.scenario or generation.maker)
 
 
-# -- generations that no answer accounts for
+# -- generations that no response accounts for
 
 
 class _Demand(NamedTuple):
@@ -270,19 +270,19 @@ class _Demand(NamedTuple):
 
     number: int
     deleted: bool | None
-    answered_us: int
-    answered_number: int
-    answered: ObjectOperation
+    response_us: int
+    returned_number: int
+    returned: ObjectOperation
 
 
-def check_unmade(order: Order) -> None:
+def check_unmade(order: GenerationOrder) -> None:
     """Generations without a known maker need enough leftover writes of unknown outcome that began in time."""
     known = order.known
     demands = []
     for number in _unmade(order, len(known.spare) + 1):
-        answered_us, answered_number, answered = order.earliest_answered[bisect_left(order.numbers, number)]
-        assert answered is not None
-        demands.append(_Demand(number, _deleted(known, number), answered_us, answered_number, answered))
+        response_us, returned_number, returned = order.earliest_returned[bisect_left(order.numbers, number)]
+        assert returned is not None
+        demands.append(_Demand(number, _deleted(known, number), response_us, returned_number, returned))
     makes: dict[int, _Demand] = {}
     spare = sorted(known.spare, key=_invoked_us)
     for demand in demands:
@@ -290,9 +290,9 @@ def check_unmade(order: Order) -> None:
             what = "something" if demand.deleted is None else "a tombstone" if demand.deleted else "an object"
             known.report(
                 "written-once",
-                f"{demand.answered.id} ({demand.answered.kind}) returned generation {demand.answered_number}, but no "
+                f"{demand.returned.id} ({demand.returned.kind}) returned generation {demand.returned_number}, but no "
                 f"write can have made generation {demand.number} ({what}) by then",
-                demand.answered,
+                demand.returned,
             )
             return
 
@@ -304,7 +304,7 @@ def _matched(demand: _Demand, spare: list[ObjectOperation], makes: dict[int, _De
     while waiting:
         wants, gives_up = waiting.popleft()
         for at, write in enumerate(spare):
-            if at in taken_by or write.invoke_us > wants.answered_us or not _may_make(write, wants):
+            if at in taken_by or write.invoke_us > wants.response_us or not _may_make(write, wants):
                 continue
             taken_by[at] = (wants, gives_up)
             if at not in makes:
@@ -331,8 +331,8 @@ def _may_delete(write: ObjectOperation) -> bool:
     return write.kind in ("delete", "mark")
 
 
-def _deleted(known: Known, number: int) -> bool | None:
-    """Is this generation a tombstone? Judged by what was shown, or by what the next write must have found."""
+def _deleted(known: PathHistory, number: int) -> bool | None:
+    """Is this generation a tombstone? Decided by what was shown, or by what the next write must have found."""
     generation, following = known.generations.get(number), known.generations.get(number + 1)
     if generation is not None and generation.deleted is not None:
         return generation.deleted
@@ -344,14 +344,14 @@ def _deleted(known: Known, number: int) -> bool | None:
     return {"absent": True, "exists": False, "etag_is": False}.get(maker.condition)
 
 
-def _unmade(order: Order, limit: int) -> Iterator[int]:
+def _unmade(order: GenerationOrder, limit: int) -> Iterator[int]:
     previous = 0
     left_out = order.known.forgotten.left_out
     for number in order.numbers[1:]:
         if number > previous + 1:
             yield from islice((each for each in range(previous + 1, number) if each not in left_out), limit)
         generation = order.known.generations[number]
-        if generation.begun is None and generation.first_answered is not None:
+        if generation.begun is None and generation.first_returned is not None:
             yield number
         previous = number
 
@@ -361,7 +361,7 @@ def _invoked_us(operation: ObjectOperation) -> int:
 
 
 def _found_it_deleted(delete: ObjectOperation) -> bool:
-    """Its condition holds on tombstones only, or on just this generation, so its answer is what it found."""
+    """Its condition holds on tombstones only, or on just this generation, so its response is what it found."""
     return delete.condition == "absent" or (
         delete.condition == "generation_is" and delete.generation == delete.condition_generation
     )

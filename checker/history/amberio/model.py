@@ -23,16 +23,15 @@ from checker.history.amberio import (
 )
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.forgetting import NOTHING, Forgotten, forgotten, understood
-from checker.history.amberio.generations import Known
+from checker.history.amberio.generations import PathHistory
 from checker.history.amberio.operations import ObjectOperation, read_operations
-from checker.history.amberio.order import Order
+from checker.history.amberio.order import GenerationOrder
 from checker.history.amberio.rewrites import rewrites
-from checker.history.amberio.traced import Served
+from checker.history.amberio.traced import ResponseEvents, TracedResponses
 from checker.history.blocks import Guarantee
 from checker.history.model import Model, TracedRun
 from checker.operations import HISTORY_FILE, Operation
 from checker.run_file import RunFile, unstopped
-from checker.trace.manifest import Answers
 from checker.verdict import HISTORY, Anomaly, Check, run_check
 
 ANOMALIES_PER_PATH_MAX: Final = 8
@@ -68,19 +67,19 @@ class Generations(Model):
         return clients.check(decoded) + check_operations(decoded)
 
     def check_run(self, run: TracedRun) -> list[Check]:
-        operations, answers = read_operations(run.directory), run.manifest.answers
+        operations, responses = read_operations(run.directory), ResponseEvents.of(run.manifest)
         about = ClusterRunFile.read(run.directory)
         problems = list(_miscounted(about, operations))
         problems += _unread(about, operations)
         problems += unstopped(about, run.traces)
-        notes = list(limitations(operations, answers))
+        notes = list(limitations(operations, responses))
         if about.archive is not None:
             problems += archive.check(run.directory, about.archive)
         elif "Ship" in {run.traces.kinds[number] for number in set(run.traces.kind)}:
             notes.append("run.json names no record of the archive, so what nodes sent there was not checked")
         history = Check(
             HISTORY,
-            find_anomalies(run.directory, answers, operations),
+            find_anomalies(run.directory, responses, operations),
             promise=self.promise,
             observations=sum(each.outcome == "ok" for each in operations),
             notes=notes,
@@ -94,27 +93,33 @@ class Generations(Model):
 
 
 def find_anomalies(
-    run: Path, answers: Answers | None = None, operations: Sequence[ObjectOperation] | None = None
+    run: Path, responses: ResponseEvents | None = None, operations: Sequence[ObjectOperation] | None = None
 ) -> list[Anomaly]:
     """Check a run's history, or its operations if they have already been read. Raises CannotCheck.
 
-    If the result is empty, every path is linearizable and, with `answers`, the traces account for every answer.
+    If the result is empty, every path is linearizable and, with `responses`, the traces account for every response.
     """
     operations = read_operations(run) if operations is None else operations
-    if answers is None:
+    if responses is None:
         return clients.check(operations) + check_operations(operations, forgotten(run))
     # first, so that the memory for every step of a node is free again for the rest
-    scanned = [] if answers.scans is None else list(scans.check(run, answers.scans, answers.list, answers.internal))
-    traced, about = Served(run, answers), ClusterRunFile.read(run)
+    scanned = (
+        [] if responses.scans is None else list(scans.check(run, responses.scans, responses.list, responses.internal))
+    )
+    traced, about = TracedResponses(run, responses), ClusterRunFile.read(run)
     anomalies = clients.check(operations)
     anomalies += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
-    if answers.scans is not None:
+    if responses.scans is not None:
         anomalies += pages.check_sources(traced)
-    anomalies += scanned + served.check(traced, operations, answers)
-    return [*anomalies, *requests.check(traced, operations, answers, about.archive), *_check_replication(traced, about)]
+    anomalies += scanned + served.check(traced, operations, responses)
+    return [
+        *anomalies,
+        *requests.check(traced, operations, responses, about.archive),
+        *_check_replication(traced, about),
+    ]
 
 
-def _check_replication(traced: Served, about: ClusterRunFile) -> Iterator[Anomaly]:
+def _check_replication(traced: TracedResponses, about: ClusterRunFile) -> Iterator[Anomaly]:
     """A replay takes these numbers from the traces. They may change during a run, so one read with them is enough."""
     factor, needed = about.replication.get("factor"), about.replication.get("min_write_replicas")
     if about.replication and traced.replication and (factor, needed) not in traced.replication:
@@ -122,23 +127,23 @@ def _check_replication(traced: Served, about: ClusterRunFile) -> Iterator[Anomal
         yield Anomaly("served", text, key="")
 
 
-def limitations(operations: Sequence[ObjectOperation], answers: Answers | None) -> Iterator[str]:
+def limitations(operations: Sequence[ObjectOperation], responses: ResponseEvents | None) -> Iterator[str]:
     """What could not be checked, in words and numbers: an accepted run claims nothing of it."""
     if not operations:
-        yield "the history is empty, so no answer was checked"
+        yield "the history is empty, so no response was checked"
     unknown = sum(operation.outcome == "unknown" for operation in operations)
     if unknown:
-        yield f"{unknown:,} operations had no answer, so their results could not be checked"
-    answered = len(operations) - unknown
-    if answers is None:
-        yield f"the manifest has no [answers], so {answered:,} answers were not looked for in the traces"
+        yield f"{unknown:,} operations had no response, so their results could not be checked"
+    returned = len(operations) - unknown
+    if responses is None:
+        yield f"the manifest has no [history_options], so {returned:,} responses were not looked for in the traces"
         return
     nameless = sum(operation.outcome != "unknown" and not operation.node for operation in operations)
     if nameless:
-        yield f"{nameless:,} of {answered:,} answers name no node, so they were not looked for in the traces"
-    errors = sum(each.outcome == "failed" and not served.is_looked_for(each) for each in operations if each.node)
+        yield f"{nameless:,} of {returned:,} responses name no node, so they were not looked for in the traces"
+    errors = sum(each.outcome == "failed" and not served.needs_event(each) for each in operations if each.node)
     if errors:
-        yield f"{errors:,} of {answered:,} answers are errors that need no event, so none was looked for"
+        yield f"{errors:,} of {returned:,} responses are errors that need no event, so none was looked for"
     without_id = sum(operation.is_write and not operation.is_id_traced for operation in operations)
     if without_id:
         yield (
@@ -150,7 +155,7 @@ def limitations(operations: Sequence[ObjectOperation], answers: Answers | None) 
 def check_operations(
     operations: Iterable[ObjectOperation], forgot: Mapping[str, Forgotten] = MappingProxyType({})
 ) -> list[Anomaly]:
-    """Judge operations in any order; `forgot` has the tombstones that were forgotten, by path."""
+    """Check operations in any order; `forgot` has the tombstones that were forgotten, by path."""
     by_path: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     with_generations: list[ObjectOperation] = []
     without: list[ObjectOperation] = []
@@ -172,7 +177,7 @@ def check_operations(
         own, own_lists, known = by_path.get(path, []), listed.get(path, []), forgot.get(path, NOTHING)
         if known.tombstones:
             own, own_lists = understood(own, own_lists, known)
-        checked[path] = _checked(Known(path, own, own_lists, written, known))
+        checked[path] = _checked(PathHistory(path, own, own_lists, written, known))
     lists.check(checked, without)
     lists.check_copies(checked, copies)
     anomalies: list[Anomaly] = []
@@ -182,10 +187,10 @@ def check_operations(
     return anomalies
 
 
-def _checked(known: Known) -> Order:
+def _checked(known: PathHistory) -> GenerationOrder:
     """Apply the rules that concern a single path and need only its own operations."""
-    makers.settle(known)
-    order = Order(known)
+    makers.resolve(known)
+    order = GenerationOrder(known)
     order.check()
     makers.check_unmade(order)
     preconditions.check(order)
@@ -238,5 +243,5 @@ def _unread(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> Itera
             yield f"by run.json {client} made final reads, but {HISTORY_FILE} has none"
         for read in last.values():
             if read.outcome != "ok":
-                response = read.status or "no answer"
+                response = read.status or "no response"
                 yield f"the final {read.kind} of {read.path} failed for good: {read.id} got {response}"

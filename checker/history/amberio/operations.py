@@ -42,9 +42,9 @@ class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     `source_version` is the version that a copy named; `versioned` means that the write makes a version of its own. A
     list has `paths` with generations, or `listed` paths with etags.
 
-    `node` is the one that answered; if it is empty, the answer is not looked up in the traces (served.py).
+    `node` is the one that answered; if it is empty, the response is not looked up in the traces (served.py).
     `note` is the metadata that a write sent with its body, or that a read returned; `modified` is when the body was
-    written, as returned to a read. Neither changes during the life of a version.
+    written, as returned to a read. Neither changes during the lifetime of a version.
 
     `parts` is the number of parts in which a body was uploaded, 0 if in one piece. `used_id` is the write id of an
     earlier write, if this one was sent under it; `is_id_traced` says whether the traces have write ids as clients send

@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from typing import Final
 
-from checker.history.amberio.generations import AFTER_ALL, Generation, Known, returned_us
+from checker.history.amberio.generations import AFTER_ALL, Generation, PathHistory, returned_us
 from checker.history.amberio.operations import ObjectOperation
 
 LAST_LOOK: Final = "final-"
@@ -12,18 +12,18 @@ LAST_LOOK: Final = "final-"
 Answered = tuple[int, int, ObjectOperation | None]
 
 
-class Order:
-    """The generations of a path in order. Their makers must be settled.
+class GenerationOrder:
+    """The generations of a path in order. Their makers must be resolved.
 
     earliest_answered: for each known generation, the earliest return of all operations answered with it or a later
     one, as (time, generation, operation).
     """
 
-    def __init__(self, known: Known) -> None:
+    def __init__(self, known: PathHistory) -> None:
         self.known = known
         self.numbers = sorted(known.generations)
-        self.earliest_answered: list[Answered] = self._suffix_minimum()
-        self._answered_us = [answered_us for answered_us, _, _ in self.earliest_answered]
+        self.earliest_returned: list[Answered] = self._suffix_minimum()
+        self._response_us = [response_us for response_us, _, _ in self.earliest_returned]
         self._latest_asked: list[int] = []
 
     def check(self) -> None:
@@ -37,9 +37,9 @@ class Order:
             if number > 0 and begun is not None and begun.is_write and begun.invoke_us > latest_us:
                 latest_us, latest, latest_number, latest_made = begun.invoke_us, begun, number, True
             self._latest_asked.append(latest_us)
-            answered_us, answered_number, answered = self.earliest_answered[at]
-            if number > 0 and latest is not None and answered is not None and answered_us < latest_us:
-                self._fault(latest, latest_number, latest_made, answered, answered_number)
+            response_us, returned_number, returned = self.earliest_returned[at]
+            if number > 0 and latest is not None and returned is not None and response_us < latest_us:
+                self._fault(latest, latest_number, latest_made, returned, returned_number)
             if asked is not None and asked.invoke_us > latest_us:
                 latest_us, latest, latest_number, latest_made = asked.invoke_us, asked, number, False
 
@@ -48,7 +48,7 @@ class Order:
 
         From the newest that certainly took effect before it began, to the newest that may have done so before it ended.
         """
-        first = max(bisect_left(self._answered_us, operation.invoke_us) - 1, 0)
+        first = max(bisect_left(self._response_us, operation.invoke_us) - 1, 0)
         last = bisect_right(self._latest_asked, returned_us(operation)) - 1
         return first, max(first, last)
 
@@ -68,7 +68,7 @@ class Order:
         return AFTER_ALL if self._has_unknown_after(last, operation) else self.numbers[last]
 
     def _has_unknown_after(self, at: int, operation: ObjectOperation) -> bool:
-        """May there have been a later generation that appears in no answer?"""
+        """May there have been a later generation that appears in no response?"""
         if at + 1 < len(self.numbers):
             return self.numbers[at + 1] != self.numbers[at] + 1
         return any(write.invoke_us <= returned_us(operation) for write in self.known.spare)
@@ -78,9 +78,9 @@ class Order:
         found = [earliest] * len(self.numbers)
         for at in range(len(self.numbers) - 1, -1, -1):
             number = self.numbers[at]
-            first_answered = self.known.generations[number].first_answered
-            if first_answered is not None and returned_us(first_answered) < earliest[0]:
-                earliest = (returned_us(first_answered), number, first_answered)
+            first_returned = self.known.generations[number].first_returned
+            if first_returned is not None and returned_us(first_returned) < earliest[0]:
+                earliest = (returned_us(first_returned), number, first_returned)
             found[at] = earliest
         return found
 

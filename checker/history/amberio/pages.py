@@ -1,8 +1,8 @@
 """Checks lists against the pages in the nodes' traces, and those pages against the heads that were proposed.
 
-A node merges a page from the answers of the replicas, and records it in its trace: each path with its generation, etag
-and versions. So every entry of a page must be a head that some proposal for the path made, and a client's list must
-consist of pages that the answering node recorded while the client waited.
+A node merges a page from the responses of the replicas, and records it in its trace: each path with its generation,
+etag and versions. So every entry of a page must be a head that some proposal for the path made, and a client's list
+must consist of pages that the answering node recorded while the client waited.
 
 A list with generations consists of consecutive pages and nothing else: each begins where the one before it ended. A
 list by S3 is assembled from pages: everything that it shows must be on them, and it must show what they all agree on.
@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from checker.history.amberio.generations import NULL_VERSION
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.traced import Item, Page, Served
+from checker.history.amberio.traced import Item, Page, TracedResponses
 from checker.verdict import Anomaly
 
 Span = tuple[int, int]
@@ -25,8 +25,8 @@ Contents = set[tuple[str, int, bool, str | None]]
 """Versions as they were proposed: path, id, whether it is a delete marker, and etag."""
 
 
-def check(served: Served, lists: Sequence[ObjectOperation], spans: Spans) -> Iterator[Anomaly]:
-    """The faults of successful lists, and of all pages. The last page of each list belongs to that list alone."""
+def check(served: TracedResponses, lists: Sequence[ObjectOperation], spans: Spans) -> Iterator[Anomaly]:
+    """The anomalies of successful lists, and of all pages. The last page of each list belongs to that list alone."""
     yield from _check_pages(served)
     contents = _contents(served) if any(each.versions for each in lists) else set()
     last_pages: defaultdict[str, list[tuple[ObjectOperation, Sequence[int]]]] = defaultdict(list)
@@ -50,10 +50,10 @@ def check(served: Served, lists: Sequence[ObjectOperation], spans: Spans) -> Ite
             yield operation.anomaly("listed", f"there are no such pages in the trace of {node} at that time")
 
 
-def check_sources(served: Served) -> Iterator[Anomaly]:
-    """A page needs as many answers as a write does, and one from each set of replicas that may have taken a write.
+def check_sources(served: TracedResponses) -> Iterator[Anomaly]:
+    """A page needs as many responses as a write does, and one from each set of replicas that may have taken a write.
 
-    An only copy may skip corrupt rows, and traces no answer.
+    An only copy may skip corrupt rows, and traces no response.
     """
     needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)
     for (node, _), own in served.pages.items() if needed > 1 else ():
@@ -62,7 +62,7 @@ def check_sources(served: Served) -> Iterator[Anomaly]:
             yield Anomaly("merged", text, key=page.prefix)
 
 
-def _check_pages(served: Served) -> Iterator[Anomaly]:
+def _check_pages(served: TracedResponses) -> Iterator[Anomaly]:
     pages = [(node, item) for (node, _), own in served.pages.items() for _, page in own for item in page.items]
     if not pages:
         return
@@ -95,7 +95,7 @@ def _out_of_order(operation: ObjectOperation) -> str:
     return ""
 
 
-def _contents(served: Served) -> Contents:
+def _contents(served: TracedResponses) -> Contents:
     """A proposal has the content of its latest version only, but each version was the latest when it was made."""
     return {
         (each.path, each.versions[-1], each.deleted, each.etag) for each in served.proposals.values() if each.versions

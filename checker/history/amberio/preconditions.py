@@ -1,18 +1,18 @@
 """Preconditions: each must hold on the generation before, and a refusal must be justified by what it may have found."""
 
-from checker.history.amberio.generations import NEVER_WRITTEN, Generation, Known
+from checker.history.amberio.generations import NEVER_WRITTEN, Generation, PathHistory
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.order import Order
+from checker.history.amberio.order import GenerationOrder
 
 
-def check(order: Order) -> None:
+def check(order: GenerationOrder) -> None:
     """Check the preconditions of applied writes, and of refused ones."""
     for number in order.numbers[1:]:
         _check_applied(order.known, number)
     _check_refusals(order)
 
 
-def _check_applied(known: Known, number: int) -> None:
+def _check_applied(known: PathHistory, number: int) -> None:
     generation = known.generations[number]
     before = known.generations.get(number - 1)
     if before is None:
@@ -35,9 +35,9 @@ def _check_applied(known: Known, number: int) -> None:
         _fault(known, number, f"asked for generation {maker.condition_generation}", before)
 
 
-def _fault(known: Known, number: int, asked: str, before: Generation) -> None:
+def _fault(known: PathHistory, number: int, asked: str, before: Generation) -> None:
     generation = known.generations[number]
-    maker = generation.maker or generation.begun or generation.first_answered
+    maker = generation.maker or generation.begun or generation.first_returned
     assert maker is not None
     if number == 1:
         found = "nothing was ever written"
@@ -49,7 +49,7 @@ def _fault(known: Known, number: int, asked: str, before: Generation) -> None:
     )
 
 
-def _check_refusals(order: Order) -> None:
+def _check_refusals(order: GenerationOrder) -> None:
     for operation in order.known.refused:
 
         def justifies(number: int, generation: Generation, operation: ObjectOperation = operation) -> bool:
@@ -88,11 +88,11 @@ def _justifies(number: int, generation: Generation, operation: ObjectOperation) 
 
 
 def is_live(number: int, generation: Generation) -> bool | None:
-    """Is there an object at this generation? None if no answer shows it."""
+    """Is there an object at this generation? None if no response shows it."""
     return False if number == 0 else None if generation.deleted is None else not generation.deleted
 
 
-def _is_generation(known: Known, number: int, wanted: int | None) -> bool:
+def _is_generation(known: PathHistory, number: int, wanted: int | None) -> bool:
     """A forgotten generation counts as never written."""
     return wanted == number or (wanted == 0 and known.forgotten.may_precede(number))
 

@@ -1,6 +1,6 @@
 """Checks what nodes did under each request id against the operation that was sent with it.
 
-`served.py` goes from each answer to its event. This goes the other way, and needs no write id, which S3 derives from
+`served.py` goes from each response to its event. This goes the other way, and needs no write id, which S3 derives from
 what only the node knows.
 """
 
@@ -8,15 +8,17 @@ from collections.abc import Iterator, Sequence
 
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.traced import DECIDED, OPERATIONS, Served, TracedEvent, unserved
-from checker.trace.manifest import Answers
+from checker.history.amberio.traced import DECIDED, OPERATIONS, ResponseEvents, TracedEvent, TracedResponses, unserved
 from checker.verdict import Anomaly
 
 
 def check(
-    served: Served, operations: Sequence[ObjectOperation], answers: Answers, archive: ArchiveKeys | None
+    served: TracedResponses,
+    operations: Sequence[ObjectOperation],
+    responses: ResponseEvents,
+    archive: ArchiveKeys | None,
 ) -> Iterator[Anomaly]:
-    """The requests that no client sent, and the writes that had another effect than their clients were told."""
+    """The requests that no client sent, and the writes that had another effect than their clients saw."""
     sent = {each.request: each for each in operations if each.request}
     for request, events in served.requests.items():
         operation = sent.get(request)
@@ -26,16 +28,16 @@ def check(
             yield Anomaly("served", text, key=events[0][1].path)
         elif operation and operation.is_write:
             own = [event for _, event in events if event.path == operation.path]
-            yield from _check_effects(served, operation, own, answers)
-            if archive and answers.archived and archive.mode_of(operation.path) == "write_through":
-                yield from _check_archived(operation, [each for each in own if each.event == answers.archived])
+            yield from _check_effects(served, operation, own, responses)
+            if archive and responses.archived and archive.mode_of(operation.path) == "write_through":
+                yield from _check_archived(operation, [each for each in own if each.event == responses.archived])
 
 
 def _check_effects(
-    served: Served, write: ObjectOperation, events: Sequence[TracedEvent], answers: Answers
+    served: TracedResponses, write: ObjectOperation, events: Sequence[TracedEvent], responses: ResponseEvents
 ) -> Iterator[Anomaly]:
     applied = [each for each in events if each.outcome == "applied" and _is_asked(served, write, each)]
-    made = sorted({each.generation for each in applied if each.event == answers.acknowledgement})
+    made = sorted({each.generation for each in applied if each.event == responses.acknowledgement})
     if len(made) > 1:
         yield unserved(write, f"its request took effect more than once, as the generations {made}")
     if write.outcome != "failed" or write.is_id_traced:
@@ -46,7 +48,7 @@ def _check_effects(
         yield unserved(write, f"it failed with status {write.status}, but a replica has stored it")
 
 
-def _is_asked(served: Served, write: ObjectOperation, event: TracedEvent) -> bool:
+def _is_asked(served: TracedResponses, write: ObjectOperation, event: TracedEvent) -> bool:
     """Not if the node first imports the object, or writes it again by itself: those have conditions of their own."""
     proposal = served.proposals.get((event.path, event.known_by), event)
     asked = write.condition, write.condition_generation or 0

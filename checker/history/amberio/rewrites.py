@@ -8,12 +8,12 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.traced import Served, TracedEvent
+from checker.history.amberio.traced import TracedEvent, TracedResponses
 
 CLIENT = "node"
 
 
-def rewrites(served: Served, operations: Iterable[ObjectOperation]) -> list[ObjectOperation]:
+def rewrites(served: TracedResponses, operations: Iterable[ObjectOperation]) -> list[ObjectOperation]:
     """The applied proposals that no client asked for and that changed no byte, as tags of unknown outcome."""
     if not any(operation.versioned for operation in operations):
         return []

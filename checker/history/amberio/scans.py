@@ -1,14 +1,14 @@
 """Checks what each replica answered to lists, by its trace, against what it had accepted at that moment.
 
-The node that a client asks merges a page from the answers of the replicas, and so makes up for most replicas that leave
-something out. So clients may notice nothing, until they depend on just those replicas. For the same reason, a node that
-lost registers must not answer before it has caught up.
+The node that a client asks merges a page from the responses of the replicas, and so makes up for most replicas that
+leave something out. So clients may notice nothing, until they depend on just those replicas. For the same reason, a
+node that lost registers must not answer before it has caught up.
 
-The event of an answer has a digest of the paths in it, and the number of the last durable event on each disk that it
-includes. The replica's own durable events up to there say what the digest must be. The section `answers.scans` of the
-manifest names these events.
+The event of a response has a digest of the paths in it, and the number of the last durable event on each disk that it
+includes. The replica's own durable events up to there say what the digest must be. The section `history_options.scans`
+of the manifest names these events.
 
-The event of a page names the answers that it was merged from. What all of them have alike must be on it, with the
+The event of a page names the responses that it was merged from. What all of them have alike must be on it, with the
 exception in `_left_out`. Other paths may be: that depends on what was found when the replicas were asked for them.
 """
 
@@ -23,8 +23,7 @@ from typing import NamedTuple, cast
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.history.amberio.traced import lines_of
-from checker.trace.manifest import Scans
+from checker.history.amberio.traced import ScanEvents, lines_of
 from checker.trace.slots import HASHES, HashName, in_slots
 from checker.verdict import Anomaly
 
@@ -62,7 +61,7 @@ class _Line(msgspec.Struct, gc=False):
 
 
 class _Row(NamedTuple):
-    """What a replica has accepted for a path: an object, or a delete marker. `digest` is its part of an answer's."""
+    """What a replica has accepted for a path: an object, or a delete marker. `digest` is its part of a response's."""
 
     path: str
     stamp: Stamp
@@ -71,10 +70,10 @@ class _Row(NamedTuple):
 
 
 class _Merged(NamedTuple):
-    """An answer that became part of a page, and the paths of objects that it had, with their stamps."""
+    """A response that became part of a page, and the paths of objects that it had, with their stamps."""
 
     node: str
-    answer: _Line
+    response: _Line
     objects: Mapping[str, Stamp]
 
 
@@ -102,7 +101,7 @@ class _Disk:
             self.accept(path, None, is_marker=False)
 
     def shown(self, scan: _Line) -> Iterator[_Row]:
-        """The rows that the answer must have."""
+        """The rows that the response must have."""
         first = bisect_left(self._paths, scan.prefix)
         if scan.after is not None:
             first = max(first, bisect_right(self._paths, scan.after))
@@ -121,8 +120,8 @@ def _decoder(stamp_field: str) -> Callable[[bytes], _Line]:
     return msgspec.json.Decoder(cast(type[_Line], line)).decode
 
 
-def check(run: Path, scans: Scans, page: str | None = None, internal: str | None = None) -> Iterator[Anomaly]:
-    """The answers that do not have what the replica had accepted, and pages without what the answers had.
+def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str | None = None) -> Iterator[Anomaly]:
+    """The responses that do not have what the replica had accepted, and pages without what the responses had.
 
     `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
     """
@@ -134,7 +133,7 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
         files[node].append((int(incarnation), file))
-    names = (scans.answer, scans.lose, scans.back, *scans.steps, *([page] if page else []))
+    names = (scans.response, scans.lose, scans.back, *scans.steps, *([page] if page else []))
     for node, own in sorted(files.items()):
         disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
         for _, file in sorted(own):
@@ -159,24 +158,24 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
         responses = [merged[cause] for cause in line.cause if cause in merged]
         missing = _left_out(line, responses, internal, node, deleted)
         if missing is not None:
-            wrong = f"{node} left {missing} out of a page, though all answers that it was merged from had it alike"
+            wrong = f"{node} left {missing} out of a page, though all responses that it was merged from had it alike"
             yield Anomaly("merged", wrong, key=missing)
 
 
 def _left_out(
-    page: _Line, answers: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
+    page: _Line, responses: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
 ) -> str | None:
-    """The first path that is missing on a node's page, though all answers that cover it have it alike.
+    """The first path that is missing on a node's page, though all responses that cover it have it alike.
 
-    Without its own answer, the node may have to ask for the heads again, and find a later deletion by then.
+    Without its own response, the node may have to ask for the heads again, and find a later deletion by then.
     `deleted` has the stamps of each path's deletions.
     """
     listed = {item[0] for item in page.items}
-    for path in sorted({path for each in answers for path in each.objects} - listed):
+    for path in sorted({path for each in responses for path in each.objects} - listed):
         is_on_page = (page.after is None or path > page.after) and (page.next_after is None or path <= page.next_after)
         if not is_on_page or (internal and path.startswith(internal)):
             continue
-        covering = [each for each in answers if _covers(each.answer, path)]
+        covering = [each for each in responses if _covers(each.response, path)]
         stamps = {each.objects.get(path) for each in covering}
         if len(stamps) != 1 or (stamp := stamps.pop()) is None:
             continue
@@ -185,8 +184,8 @@ def _left_out(
     return None
 
 
-def _covers(answer: _Line, path: str) -> bool:
-    return (answer.after is None or path > answer.after) and (answer.until is None or path <= answer.until)
+def _covers(response: _Line, path: str) -> bool:
+    return (response.after is None or path > response.after) and (response.until is None or path <= response.until)
 
 
 def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[bytes], _Line]) -> _Line:
@@ -198,13 +197,13 @@ def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[by
 
 
 def _in_order(
-    lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: Scans
+    lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: ScanEvents
 ) -> Iterator[tuple[_Line, list[_Row]]]:
-    """Take the disks through the steps of one incarnation; yields each answer with the paths that it must have.
+    """Take the disks through the steps of one incarnation; yields each response with the paths that it must have.
 
-    The line of an answer may be before those of steps that it includes, or after those of steps that it does not.
+    The line of a response may be before those of steps that it includes, or after those of steps that it does not.
     """
-    responses = [line for line in lines if line.event == scans.answer]
+    responses = [line for line in lines if line.event == scans.response]
     shown: list[list[_Row]] = [[] for _ in responses]
     moments: defaultdict[int, list[tuple[int, bool, int]]] = defaultdict(list)
     for place, line in enumerate(lines):
@@ -227,22 +226,22 @@ def _in_order(
     yield from zip(responses, shown, strict=True)
 
 
-def _difference(answer: _Line, shown: dict[str, int]) -> str:
-    """What is wrong with the answer; "" if nothing is."""
+def _difference(response: _Line, shown: dict[str, int]) -> str:
+    """What is wrong with the response; "" if nothing is."""
     whole = reduce(xor, shown.values(), 0)
-    if answer.digest == whole and answer.count == len(shown):
+    if response.digest == whole and response.count == len(shown):
         return ""
-    missing = next((path for path, digest in shown.items() if answer.digest == whole ^ digest), None)
-    if missing is not None and answer.count == len(shown) - 1:
+    missing = next((path for path, digest in shown.items() if response.digest == whole ^ digest), None)
+    if missing is not None and response.count == len(shown) - 1:
         return f"without {missing}, which it had accepted"
     return f"and they are not the {len(shown)} that it had accepted, or not as it had accepted them"
 
 
-def _is_cut_off(answer: _Line, text: bytes, decode: Callable[[bytes], _Line]) -> bool:
-    """Was the node killed for good before its trace had all steps that the answer includes?"""
+def _is_cut_off(response: _Line, text: bytes, decode: Callable[[bytes], _Line]) -> bool:
+    """Was the node killed for good before its trace had all steps that the response includes?"""
     last: defaultdict[int, int] = defaultdict(int)
     for line in text[: text.rfind(b"\n") + 1].splitlines():
         if b'"commit":' in line:
             step = decode(line)
             last[step.disk] = step.commit
-    return any(commit > last[disk] for disk, commit in answer.as_of)
+    return any(commit > last[disk] for disk, commit in response.as_of)

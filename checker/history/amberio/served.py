@@ -1,18 +1,19 @@
-"""Joins the clients' histories with the nodes' traces: each answer must come from an event of the node that gave it.
+"""Joins the clients' histories with the nodes' traces: each response must come from an event of the node that gave it.
 
-A history alone shows that clients got consistent answers, and traces alone that the nodes followed the protocol. Only
-both together show that the answers reflect what the nodes did. So
+A history alone shows that clients got consistent responses, and traces alone that the nodes followed the protocol. Only
+both together show that the responses reflect what the nodes did. So
 
     a write that succeeded has an acknowledgement at the node that answered, for a proposal with its write id, and that
-    proposal matches the answer (generation, etag) and the request (condition);
-    if it was replayed, the answer matches the proposal that applied it;
+    proposal matches the response (generation, etag) and the request (condition);
+    if it was replayed, the response matches the proposal that applied it;
     a write takes effect once, though it may be proposed several times;
     a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
     one that failed without a decision is stored on no replica, as a later read could still make it take effect;
-    a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
+    a read has an event at the node that answered, at the generation in the response, shared with no other read,
     and what it returned was proposed as that generation.
 
-The section `answers` of the manifest names these events. They must have the operation's request id, if it has one.
+The section `history_options` of the manifest names these events. They must have the operation's request id, if it has
+one.
 
 When did the event happen? The nodes' clocks may be wrong, so they are not used. The order of a node's own lines is
 reliable: an operation's event comes after those of all operations that had returned before it was invoked, and before
@@ -29,8 +30,15 @@ from typing import Final
 from checker.history.amberio import contents, pages
 from checker.history.amberio.generations import NULL_VERSION, PRECONDITION_FAILED
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.traced import DECIDED, OPERATIONS, Acknowledged, Served, TracedEvent, unserved
-from checker.trace.manifest import Answers
+from checker.history.amberio.traced import (
+    DECIDED,
+    OPERATIONS,
+    Acknowledged,
+    ResponseEvents,
+    TracedEvent,
+    TracedResponses,
+    unserved,
+)
 from checker.verdict import Anomaly
 
 _NEVER: Final = 1 << 62
@@ -40,8 +48,8 @@ Span = tuple[int, int]
 LISTS: Final = ("list", "list_versions")
 
 
-def check(served: Served, operations: Sequence[ObjectOperation], answers: Answers) -> list[Anomaly]:
-    """The answers that no event in the run's traces accounts for. Operations that name no node are not judged."""
+def check(served: TracedResponses, operations: Sequence[ObjectOperation], responses: ResponseEvents) -> list[Anomaly]:
+    """The responses that no event in the run's traces accounts for. Operations that name no node are not checked."""
     checked = [operation for operation in operations if operation.node]
     if not checked:
         return []
@@ -50,15 +58,15 @@ def check(served: Served, operations: Sequence[ObjectOperation], answers: Answer
     writes = [operation for operation in checked if operation.is_write]
     decided = [write for write in writes if write.outcome == "ok" or _is_decided(write)]
     for write in decided:
-        if found := served.answered(write):
+        if found := served.returned(write):
             anomalies += _check_write(served, write, found)
             pinned[write.node].append((write, (found[0].place, found[-1].place)))
     anomalies += _check_failed(served, writes)
     anomalies += _check_given_up(served, writes)
     all_writes = [operation for operation in operations if operation.is_write]
-    anomalies += _check_unasked(served, all_writes, answers)
+    anomalies += _check_unasked(served, all_writes, responses)
     anomalies += _check_once(served, all_writes)
-    anomalies += _check_retries(served, all_writes, answers.remembered_writes)
+    anomalies += _check_retries(served, all_writes, responses.remembered_writes)
     windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in checked})}
     for node, own_writes in pinned.items():
         anomalies += _check_times(windows[node], own_writes)
@@ -73,13 +81,13 @@ def check(served: Served, operations: Sequence[ObjectOperation], answers: Answer
     for key, own in reads.items():
         anomalies += _check_reads(served.reads.get(key, []), own, windows[key[0]])
     anomalies += (unserved(read, text) for read, text in contents.check(served, checked))
-    if answers.list is not None:
+    if responses.list is not None:
         lists = [each for each in checked if each.kind in LISTS and each.outcome == "ok"]
         anomalies += pages.check(served, lists, lambda each: windows[each.node].of(each))
     return anomalies
 
 
-def is_looked_for(operation: ObjectOperation) -> bool:
+def needs_event(operation: ObjectOperation) -> bool:
     """Must this answer have an event? A node may fail a request before it takes any step."""
     return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
 
@@ -98,20 +106,20 @@ def _needs_refusal(write: ObjectOperation) -> bool:
     return _is_refusal_without_id(write) and not may_fail_early
 
 
-def _check_write(served: Served, write: ObjectOperation, found: Sequence[Acknowledged]) -> Iterator[Anomaly]:
+def _check_write(served: TracedResponses, write: ObjectOperation, found: Sequence[Acknowledged]) -> Iterator[Anomaly]:
     """A decided write must match one of the attempts that its node acknowledged."""
     differences = [_differences(served, write, each) for each in found]
     if all(differences):
         yield from (unserved(write, text) for text in differences[-1])
 
 
-def _check_acknowledged(served: Served, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
-    if not served.answered(write) and not _was_complete(served, write, windows):
+def _check_acknowledged(served: TracedResponses, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
+    if not served.returned(write) and not _was_complete(served, write, windows):
         what = "it succeeded" if write.outcome == "ok" else f"it failed with status {write.status}"
         yield unserved(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
 
 
-def _was_complete(served: Served, write: ObjectOperation, windows: "_Windows") -> bool:
+def _was_complete(served: TracedResponses, write: ObjectOperation, windows: "_Windows") -> bool:
     """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
     generation, (after, before) = write.generation or 0, windows.of(write)
     reads = served.reads.get((write.node, write.path, write.request), ())
@@ -119,7 +127,7 @@ def _was_complete(served: Served, write: ObjectOperation, windows: "_Windows") -
     return write.parts > 0 and is_read and bool(_makers(served, write))
 
 
-def _makers(served: Served, write: ObjectOperation) -> list[TracedEvent]:
+def _makers(served: TracedResponses, write: ObjectOperation) -> list[TracedEvent]:
     """The proposals, by any node, to make what this write was answered with."""
     return [
         proposal
@@ -128,8 +136,8 @@ def _makers(served: Served, write: ObjectOperation) -> list[TracedEvent]:
     ]
 
 
-def _differences(served: Served, write: ObjectOperation, found: Acknowledged) -> list[str]:
-    """The differences between the proposal and the client's request or answer."""
+def _differences(served: TracedResponses, write: ObjectOperation, found: Acknowledged) -> list[str]:
+    """The differences between the proposal and the client's request or response."""
     proposal = found.proposal
     if write.outcome == "ok" and found.outcome == "refused":
         return [f"{write.node} answered that it succeeded, but its trace says that it was refused"]
@@ -157,21 +165,21 @@ def _differences(served: Served, write: ObjectOperation, found: Acknowledged) ->
     elif found.outcome != "replayed" and write.generation:  # 0 may stand for a forgotten tombstone
         compared["generation"] = write.generation, found.generation
     return [
-        f"its {name} is {answered}, but {traced} in the trace of {write.node}"
-        for name, (answered, traced) in compared.items()
-        if answered is not None and (name, traced) != ("size", None) and answered != traced
+        f"its {name} is {returned}, but {traced} in the trace of {write.node}"
+        for name, (returned, traced) in compared.items()
+        if returned is not None and (name, traced) != ("size", None) and returned != traced
     ]
 
 
-def _was_applied(served: Served, write: ObjectOperation, replay: Acknowledged) -> bool:
-    """Is the answer to a retry what an earlier proposal under the same write id made?"""
+def _was_applied(served: TracedResponses, write: ObjectOperation, replay: Acknowledged) -> bool:
+    """Is the response to a retry what an earlier proposal under the same write id made?"""
     return any(
         first.write_id == replay.proposal.write_id and first.generation <= replay.generation
         for first in _makers(served, write)
     )
 
 
-def _check_once(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
+def _check_once(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
     by_id: defaultdict[tuple[str, str], list[ObjectOperation]] = defaultdict(list)
     for write in writes:
@@ -181,13 +189,15 @@ def _check_once(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[A
         made[path, write_id].update(each.generation for each in acknowledged if each.outcome == "applied")
     for key, own in by_id.items():
         # a delete may be answered with a tombstone that it only found
-        answered = {each.generation or 0 for each in own if each.outcome == "ok" and each.kind == "put"}
-        generations = made[key] | answered
+        returned = {each.generation or 0 for each in own if each.outcome == "ok" and each.kind == "put"}
+        generations = made[key] | returned
         if made[key] and len(generations) > 1 + sum(bool(each.used_id) for each in own):
             yield unserved(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
 
 
-def _check_retries(served: Served, writes: Sequence[ObjectOperation], remembered_writes: int) -> Iterator[Anomaly]:
+def _check_retries(
+    served: TracedResponses, writes: Sequence[ObjectOperation], remembered_writes: int
+) -> Iterator[Anomaly]:
     """The same put under the same id is not applied again while its path must remember it, even if it is sent anew."""
     made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
     for (_, path, write_id), acknowledged in served.writes.items():
@@ -202,7 +212,7 @@ def _check_retries(served: Served, writes: Sequence[ObjectOperation], remembered
                 yield unserved(resent[path, write_id], f"it was applied again, as the generations {first} and {second}")
 
 
-def _check_refusal(served: Served, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
+def _check_refusal(served: TracedResponses, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
     """Without a write id to find it by, the node must have acknowledged a refusal, or have decided by a read.
 
     A read does not count if the node went on to propose the refusal: then it has to wait for the acknowledgement.
@@ -222,7 +232,7 @@ def _check_refusal(served: Served, write: ObjectOperation, windows: "_Windows") 
 
 
 def _check_times(windows: "_Windows", writes: Sequence[tuple[ObjectOperation, Span]]) -> Iterator[Anomaly]:
-    """A write must be acknowledged while its client waits, as far as the node's other answers show.
+    """A write must be acknowledged while its client waits, as far as the node's other responses show.
 
     If one is acknowledged too late, another one is too early, so one side of the window is enough.
     """
@@ -232,7 +242,9 @@ def _check_times(windows: "_Windows", writes: Sequence[tuple[ObjectOperation, Sp
             yield unserved(write, f"{write.node} answered, but its trace acknowledges the write at another time")
 
 
-def _check_unasked(served: Served, writes: Sequence[ObjectOperation], answers: Answers) -> Iterator[Anomaly]:
+def _check_unasked(
+    served: TracedResponses, writes: Sequence[ObjectOperation], responses: ResponseEvents
+) -> Iterator[Anomaly]:
     """If the traces have the clients' write ids, each write that took effect must be as a client sent it.
 
     That includes attempts that no node acknowledged, as a later one completed them.
@@ -244,7 +256,7 @@ def _check_unasked(served: Served, writes: Sequence[ObjectOperation], answers: A
     for write in writes:
         sizes[write.path, write.sent_id].add(write.size_bytes)
     for (path, _), proposal in served.proposals.items():
-        if proposal.outcome not in ("", "applied") or (answers.internal and path.startswith(answers.internal)):
+        if proposal.outcome not in ("", "applied") or (responses.internal and path.startswith(responses.internal)):
             continue
         if proposal.write_id and (path, proposal.write_id) not in sent:
             text = (
@@ -258,7 +270,7 @@ def _check_unasked(served: Served, writes: Sequence[ObjectOperation], answers: A
             yield Anomaly("served", text, key=path)
 
 
-def _check_failed(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
+def _check_failed(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A failed write must have no effect, unless it was sent again and may have succeeded then."""
     may_have_effect = {write.sent_id for write in writes if write.outcome != "failed"}
     for write in writes:
@@ -271,7 +283,7 @@ def _check_failed(served: Served, writes: Sequence[ObjectOperation]) -> Iterator
                     yield unserved(write, text)
 
 
-def _check_given_up(served: Served, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
+def _check_given_up(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
     excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
     for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
@@ -306,9 +318,9 @@ class _Windows:
 def _check_reads(
     events: Sequence[tuple[int, int]], reads: Sequence[ObjectOperation], windows: _Windows
 ) -> Iterator[Anomaly]:
-    """Match the reads of a path at a node with events, one to one; a fault for each read that is left without one.
+    """Match the reads of a path at a node with events, one to one; an anomaly for each read that is left without one.
 
-    An answer without a generation fits any event that the others leave. So does generation 0: after a tombstone was
+    A response without a generation fits any event that the others leave. So does generation 0: after a tombstone was
     forgotten, "nothing" is answered so, though the register continues above it.
     """
     places: defaultdict[int, list[int]] = defaultdict(list)

@@ -1,6 +1,7 @@
 """What each node answered, according to its own trace: acknowledged writes, reads and lists, in the node's order.
 
-The section `answers` of the manifest names these events. `served.py` checks the clients' histories against them.
+The section `history_options` of the manifest names these events. `served.py` checks the clients' histories against
+them.
 """
 
 import re
@@ -9,14 +10,15 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, Self
 
 import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
 from checker.history.amberio.operations import ObjectOperation
-from checker.trace.manifest import Answers
+from checker.trace.manifest import Manifest
+from checker.trace.slots import HashName
 from checker.verdict import Anomaly
 
 OPERATIONS: Final = {"copy": "put", "tag": "amend"}
@@ -28,6 +30,66 @@ DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
     PRECONDITION_FAILED: ("refused",),
 }
 """Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
+
+
+class ScanEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The events that show what replicas answered to lists, and had accepted by then (scans.py).
+
+    `response` is the event of a response. One of the `steps` is taken for each change of what a replica has accepted,
+    and `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are
+    accepted with the same value in the field `stamp`. `hash` is that of the slots and of the responses' digests.
+    """
+
+    response: str
+    stamp: str
+    steps: tuple[str, ...]
+    lose: str
+    back: str
+    hash: HashName
+
+
+class ResponseEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The events in a node's trace that account for its responses to clients (served.py).
+
+    A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
+    field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
+    `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
+    writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
+    is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
+    Unless a path is deleted, it recognises the retry of a put for `remembered_writes` generations.
+    """
+
+    proposals: tuple[str, ...]
+    acknowledgement: str
+    known_by: str
+    read: str
+    reading: str
+    list: str | None = None
+    internal: str | None = None
+    acceptances: tuple[str, ...] = ()
+    archived: str | None = None
+    write_replicas: str = "write_replicas"
+    scans: ScanEvents | None = None
+    remembered_writes: int = 0
+
+    @classmethod
+    def of(cls, manifest: Manifest) -> Self | None:
+        """The manifest's `history_options`, if it has any. Raises CannotCheck if they are wrong."""
+        if not manifest.history_options:
+            return None
+        where = f"{manifest.path}: history_options"
+        if manifest.log is not None:
+            raise CannotCheck(f"{where}: are for the checker's own trace format, and cannot be used with [log]")
+        try:
+            events = msgspec.convert(manifest.history_options, cls)
+        except msgspec.ValidationError as error:
+            raise CannotCheck(f"{where}: {error}") from error
+        named = {*events.proposals, events.acknowledgement, events.read}
+        if events.scans is not None:
+            named |= {*events.scans.steps, events.scans.lose, events.scans.back}
+        if unknown := sorted(named - manifest.kinds.keys()):
+            raise CannotCheck(f"{where}: there is no event {', '.join(unknown)}")
+        return events
 
 
 class Item(NamedTuple):
@@ -43,7 +105,7 @@ class Item(NamedTuple):
 class Page(NamedTuple):
     """A page of a list: paths that start with `prefix` and follow `after`, up to `next_after` if there are more.
 
-    `merged_from` has the nodes whose answers its event names.
+    `merged_from` has the nodes whose responses its event names.
     """
 
     prefix: str
@@ -92,10 +154,10 @@ class Acknowledged(NamedTuple):
     request: str
 
 
-class Served:
+class TracedResponses:
     """What each node served, by its trace. A place orders the events of one node across all its incarnations."""
 
-    def __init__(self, run: Path, answers: Answers) -> None:
+    def __init__(self, run: Path, responses: ResponseEvents) -> None:
         self.writes: defaultdict[tuple[str, str, str], list[Acknowledged]] = defaultdict(list)
         """By node, path and write id."""
         self.made: defaultdict[tuple[str, str, int], list[Acknowledged]] = defaultdict(list)
@@ -117,12 +179,12 @@ class Served:
         """The events with each request id, and their nodes."""
         self.replication: set[tuple[int, int]] = set()
         """As reads had them: the number of replicas, and how many of them a write needs."""
-        self._run, self._answers = run, answers
+        self._run, self._responses = run, responses
         self._join(self._read())
 
     def _read(self) -> list[tuple[str, int, TracedEvent]]:
         """Take in all events but the acknowledgements, which are returned."""
-        responses = self._answers
+        responses = self._responses
         acknowledged: list[tuple[str, int, TracedEvent]] = []
         kinds = (
             *responses.proposals,
@@ -161,7 +223,7 @@ class Served:
             proposal = self.proposals.get((event.path, event.known_by))
             if proposal is None:
                 continue  # the replay refuses that
-            if proposal.operation == self._answers.reading:
+            if proposal.operation == self._responses.reading:
                 self.reads[node, event.path, event.request].append((place, event.generation))
             else:
                 shown = Acknowledged(place, event.outcome, event.generation, proposal, event.request)
@@ -180,10 +242,10 @@ class Served:
     @cached_property
     def accepted(self) -> dict[tuple[str, str | None], str]:
         """A node that has stored a write, by path and write id. The traces are read again, as few runs need this."""
-        events = _events(self._run, self._answers, self._answers.acceptances)
+        events = _events(self._run, self._responses, self._responses.acceptances)
         return {(event.path, event.write_id): node for node, _, event in events if event.outcome in ("", "applied")}
 
-    def answered(self, write: ObjectOperation) -> Sequence[Acknowledged]:
+    def returned(self, write: ObjectOperation) -> Sequence[Acknowledged]:
         """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
         if write.is_id_traced:
             found = self.writes.get((write.node, write.path, write.sent_id), ())
@@ -237,9 +299,9 @@ def _decoder(known_by: str, write_replicas: str) -> "msgspec.json.Decoder[Any]":
     return msgspec.json.Decoder(msgspec.defstruct("Event", fields, gc=False))
 
 
-def _events(run: Path, answers: Answers, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
+def _events(run: Path, responses: ResponseEvents, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
     """The events of these kinds, with their nodes and places, in each node's order."""
-    decode = _decoder(answers.known_by, answers.write_replicas).decode
+    decode = _decoder(responses.known_by, responses.write_replicas).decode
     files = []
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")

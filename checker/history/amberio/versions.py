@@ -1,27 +1,27 @@
 """Versions: each exists, with its content, from the generation that made it until a delete of it takes effect.
 
-A version is named by its generation, so an answer about it at a generation is a fact about an interval. The null
-version has no such name: writes replace it, and it may come back, so only the traces can judge it (contents.py).
+A version is named by its generation, so a response about it at a generation is a fact about an interval. The null
+version has no such name: writes replace it, and it may come back, so only the traces can check it (contents.py).
 """
 
 from bisect import bisect_right
 
 from checker.history.amberio.generations import NULL_VERSION, Sighting, returned_us
 from checker.history.amberio.operations import ObjectOperation
-from checker.history.amberio.order import Order
+from checker.history.amberio.order import GenerationOrder
 
 At = dict[int, tuple[int, ObjectOperation]]
-"""For each version a generation, and the operation whose answer showed it."""
+"""For each version a generation, and the operation whose response showed it."""
 
 
-def check(order: Order) -> None:
-    """Check all answers about versions against each other, and against the deletes of versions."""
+def check(order: GenerationOrder) -> None:
+    """Check all responses about versions against each other, and against the deletes of versions."""
     alive, gone = _check_sightings(order)
     _check_gone(order, alive, gone)
     _check_current(order, alive)
 
 
-def _check_sightings(order: Order) -> tuple[At, At]:
+def _check_sightings(order: GenerationOrder) -> tuple[At, At]:
     """For each version, the last generation at which it was seen, and the first at which it was gone."""
     known = order.known
     alive: At = {version: (version, operation) for version, operation in known.made_versions.items()}
@@ -47,7 +47,7 @@ def _check_sightings(order: Order) -> tuple[At, At]:
     return alive, gone
 
 
-def _check_kept(order: Order, sighting: Sighting) -> None:
+def _check_kept(order: GenerationOrder, sighting: Sighting) -> None:
     """A version that no longer exists must have been deleted by its id, by a delete that had begun by then."""
     if not _may_be_gone(order, sighting.version, sighting.last, sighting.operation):
         made = order.known.made_versions[sighting.version]
@@ -60,7 +60,7 @@ def _check_kept(order: Order, sighting: Sighting) -> None:
         )
 
 
-def _may_be_gone(order: Order, version: int, generation: int, reader: ObjectOperation) -> bool:
+def _may_be_gone(order: GenerationOrder, version: int, generation: int, reader: ObjectOperation) -> bool:
     """Can a delete have removed this version by the time the reader found this generation?"""
     for delete in order.known.version_deletes.get(version, ()):
         if delete.generation is None and delete.invoke_us <= returned_us(reader):
@@ -70,20 +70,20 @@ def _may_be_gone(order: Order, version: int, generation: int, reader: ObjectOper
     return False
 
 
-def _check_gone(order: Order, alive: At, gone: At) -> None:
+def _check_gone(order: GenerationOrder, alive: At, gone: At) -> None:
     for version in sorted(alive.keys() & gone.keys()):
         (there, shown_to), (left, gone_for) = alive[version], gone[version]
         if there >= left:
             order.known.report(
                 "version-gone",
-                f"{shown_to.id} was told that version {version} is there at generation {there}, but {gone_for.id} "
+                f"{shown_to.id} saw that version {version} is there at generation {there}, but {gone_for.id} "
                 f"({gone_for.kind}) that it is gone at generation {left}",
                 shown_to,
                 gone_for,
             )
 
 
-def _check_current(order: Order, alive: At) -> None:
+def _check_current(order: GenerationOrder, alive: At) -> None:
     """The current version is the newest one that exists."""
     known = order.known
     versions = sorted(alive)
@@ -97,7 +97,7 @@ def _check_current(order: Order, alive: At) -> None:
             witness = alive[version][1]
             known.report(
                 "newest-is-current",
-                f"{reader.id} was told at generation {number} that version {current or 'none'} is the current one, "
+                f"{reader.id} saw at generation {number} that version {current or 'none'} is the current one, "
                 f"but version {version}, which {witness.id} saw, must have been there",
                 reader,
                 witness,

@@ -1,4 +1,4 @@
-"""Transactions that append unique values to lists and read whole lists, judged as Elle does (see cycles.py).
+"""Transactions that append unique values to lists and read whole lists, checked as Elle does (see cycles.py).
 
 The longest read of a list shows the order of its appends, and every other read must be a prefix of it. That gives the
 dependencies: ww (appended after), wr (read what the other appended) and rw (did not see what the other appended).
@@ -12,7 +12,7 @@ from itertools import count, pairwise
 from typing import Any, ClassVar, Literal
 
 from checker.errors import CannotCheck
-from checker.history.cycles import Edge, Isolation, cycle_name, forbidden_cycles
+from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles
 from checker.history.model import Model, Signature, Value
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
@@ -73,7 +73,7 @@ class _Analysis:
                 yield anomaly
             else:
                 ordered[key] = known
-        edges: list[Edge] = []
+        edges: list[Dependency] = []
         for key, known in ordered.items():
             if self._level >= Isolation.SNAPSHOT_ISOLATION:
                 yield from self._lost_updates(key, known)
@@ -162,35 +162,35 @@ class _Analysis:
                 text = f"{self._name(rival)} and {self._name(reader)} read the same state of {key}, and both appended."
                 yield self._anomaly("lost-update", text, rival, reader)
 
-    def _dependencies(self, key: Value, known: _List) -> Iterator[Edge]:
+    def _dependencies(self, key: Value, known: _List) -> Iterator[Dependency]:
         order, writers, observed = known.order, known.writers, set(known.order)
         unread = {n: own[-1] for n, own in known.appends.items() if own[-1] not in observed and n in self._committed}
         for previous, value in pairwise(order):
-            yield Edge(writers[previous], writers[value], "ww", key, value)
+            yield Dependency(writers[previous], writers[value], "ww", key, value)
         if order:
-            yield from (Edge(writers[order[-1]], writer, "ww", key, value) for writer, value in unread.items())
+            yield from (Dependency(writers[order[-1]], writer, "ww", key, value) for writer, value in unread.items())
         for reader, _, length in known.reads:
             if length:
-                yield Edge(writers[order[length - 1]], reader, "wr", key, order[length - 1])
+                yield Dependency(writers[order[length - 1]], reader, "wr", key, order[length - 1])
         if self._level >= Isolation.SNAPSHOT_ISOLATION:
             yield from self._anti_dependencies(key, known, unread)
 
-    def _anti_dependencies(self, key: Value, known: _List, unread: dict[int, Value]) -> Iterator[Edge]:
+    def _anti_dependencies(self, key: Value, known: _List, unread: dict[int, Value]) -> Iterator[Dependency]:
         """A read precedes the next append; a read of the whole order precedes all appends that were never read."""
         junction, updater = next(self._junctions), None
         for reader, _, length in known.reads:
             if length < len(known.order):
-                yield Edge(reader, known.writers[known.order[length]], "rw", key, known.order[length])
+                yield Dependency(reader, known.writers[known.order[length]], "rw", key, known.order[length])
             elif reader in unread:
                 updater = reader  # the junction would lead back to it; a second one is a lost update
             else:
-                yield Edge(reader, junction, "rw", key)
+                yield Dependency(reader, junction, "rw", key)
         for writer, value in unread.items():
-            yield Edge(junction, writer, "onward", key, value)
+            yield Dependency(junction, writer, "onward", key, value)
             if updater is not None:
-                yield Edge(updater, writer, "rw", key, value)
+                yield Dependency(updater, writer, "rw", key, value)
 
-    def _real_time(self) -> Iterator[Edge]:
+    def _real_time(self) -> Iterator[Dependency]:
         """A chain of junctions stands for the passing of time, so that the edges are linear in number."""
         returns = sorted(((self._transactions[number].latest_us, number) for number in self._committed), reverse=True)
         now = next(self._junctions)
@@ -198,19 +198,19 @@ class _Analysis:
             invoke_us = self._transactions[number].invoke_us
             if returns[-1][0] < invoke_us:
                 before, now = now, next(self._junctions)
-                yield Edge(before, now, "onward")
+                yield Dependency(before, now, "onward")
             while returns[-1][0] < invoke_us:
-                yield Edge(returns.pop()[1], now, "realtime")
-            yield Edge(now, number, "onward")
+                yield Dependency(returns.pop()[1], now, "realtime")
+            yield Dependency(now, number, "onward")
 
-    def _explain(self, cycle: Sequence[Edge]) -> Anomaly:
+    def _explain(self, cycle: Sequence[Dependency]) -> Anomaly:
         lines = ["Each of these transactions must come before the next, in a cycle:"]
         lines += [f"{self._name(e.source)} → {self._name(e.target)} ({e.kind}): {self._reason(e)}." for e in cycle]
         members = [edge.source for edge in cycle]
         proofs = [self._lists[edge.key].observer for edge in cycle if edge.kind == "ww"]
         return self._anomaly(cycle_name(cycle), "\n".join(lines), *members, *proofs)
 
-    def _reason(self, edge: Edge) -> str:
+    def _reason(self, edge: Dependency) -> str:
         source, target, value = self._name(edge.source), self._name(edge.target), brief(edge.value)
         if edge.kind == "ww":
             observer = self._name(self._lists[edge.key].observer)

@@ -1,4 +1,4 @@
-"""A counter, judged by bounds as in Jepsen: to decide which additions make up a sum is NP-complete."""
+"""A counter, checked by bounds as in Jepsen: to decide which additions make up a sum is NP-complete."""
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence

@@ -9,7 +9,7 @@ from checker.history.s3.keys import KeyHistory
 
 
 def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Judge every successful read of a key against the write that it returns. `keys` are all of its folder."""
+    """Check every successful read of a key against the write that it returns. `keys` are all of its folder."""
     for owners in key.by_etag.values():
         if len(owners) > 1:
             findings.violate("one-etag", "different bytes have the same ETag", *owners[:2])
@@ -31,7 +31,7 @@ def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Fi
 
 
 def check_etag(key: KeyHistory, call: Call, etag: str, findings: Findings) -> Call | None:
-    """Judge an ETag that came without bytes. Returns its write, if that is known."""
+    """Check an ETag that came without bytes. Returns its write, if that is known."""
     last = key.last_write(call)
     if last is not None and all(put.is_ok and put.reply.etag for put in key.puts.values()):
         reason = f"no write of the key was acknowledged with the ETag {etag!r}"

@@ -17,7 +17,7 @@ SHRUNK_MAX: Final = 5
 
 
 def check_freshness(key: KeyHistory, findings: Findings, states_max: int) -> None:
-    """Judge all reads and conditions of a key. A search for an order gives up after `states_max` states."""
+    """Check all reads and conditions of a key. A search for an order gives up after `states_max` states."""
     _check_reads(key, findings)
     _check_monotonic(key, findings)
     _check_winners(key, findings)
@@ -40,10 +40,10 @@ def condition_promise(*calls: Call) -> str:
 
 
 def _check_reads(key: KeyHistory, findings: Findings) -> None:
-    spoiled = [call for call in key.calls if call.request.delivery in ("cut", "damaged") and call.outcome == "failed"]
+    damaged = [call for call in key.calls if call.request.delivery in ("cut", "damaged") and call.outcome == "failed"]
     for step in key.reads:
         assert step.found is not None
-        promise, causes = _read_promise(key, step.call, spoiled)
+        promise, causes = _read_promise(key, step.call, damaged)
         if not key.may_find(step.call, step.found):
             what = "does not find the object" if step.found == NOTHING else "finds an object that is not current"
             findings.violate(promise, f"the read {what}", *causes, *key.witness(step.call, step.found))
@@ -51,12 +51,12 @@ def _check_reads(key: KeyHistory, findings: Findings) -> None:
             findings.held[promise] += 1
 
 
-def _read_promise(key: KeyHistory, read: Call, spoiled: Sequence[Call]) -> tuple[str, list[Call]]:
+def _read_promise(key: KeyHistory, read: Call, damaged: Sequence[Call]) -> tuple[str, list[Call]]:
     """The promise that a read tests, by what happened last before it, and the call if that was no write."""
     last = key.last_write(read)
     if read.request.after_faults:
         return "durable-writes", []
-    for call in spoiled:
+    for call in damaged:
         if call.reply.code != NOT_SENT and call.precedes(read) and (last is None or last.precedes(call)):
             return "broken-connections" if call.request.delivery == "cut" else "refused-without-effect", [call]
     if last is None:
@@ -91,7 +91,7 @@ def _check_winners(key: KeyHistory, findings: Findings) -> None:
     for value, rivals in grouped(exact, lambda call: winners[call].value).items():
         for pair in pairwise(rivals):
             if not pair[0].overlaps(pair[1]):
-                continue  # judged above
+                continue  # checked above
             if value != ABSENT or not any(_may_separate(delete, pair) for delete in deletes):
                 origin = [key.puts[value]] if value != ABSENT else []
                 findings.violate(condition_promise(*pair), "two writes succeed on the same condition", *origin, *pair)

@@ -14,7 +14,7 @@ from checker.history.s3.calls import DELETES, PUTS, READS, WRITES, Call, body_di
 ABSENT: Final = ""
 
 
-class Found(NamedTuple):
+class ObservedValue(NamedTuple):
     """What a reply says about a key: that it had this value, or that it had any other."""
 
     value: str
@@ -24,8 +24,8 @@ class Found(NamedTuple):
         return (value == self.value) == self.is_equal
 
 
-NOTHING: Final = Found(ABSENT)
-SOMETHING: Final = Found(ABSENT, is_equal=False)
+NOTHING: Final = ObservedValue(ABSENT)
+SOMETHING: Final = ObservedValue(ABSENT, is_equal=False)
 
 
 class Step(NamedTuple):
@@ -33,7 +33,7 @@ class Step(NamedTuple):
 
     call: Call
     latest_us: float
-    found: Found | None
+    found: ObservedValue | None
     leaves: str | None = None
     is_optional: bool = False
 
@@ -41,7 +41,7 @@ class Step(NamedTuple):
 class KeyHistory:
     """The calls of one key, by the time of their invocation. The key must not exist before the first of them.
 
-    Deleting a version can restore an older value, so steps end there (`end_us`); versions.py judges the rest.
+    Deleting a version can restore an older value, so steps end there (`end_us`); versions.py checks the rest.
     Raises CannotCheck if a body is written twice.
     """
 
@@ -61,17 +61,17 @@ class KeyHistory:
         self.reads = [Step(call, call.return_us, found) for call in in_time if (found := self._read(call))]
         self.refusals = [Step(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]
 
-    def with_etag(self, etag: str) -> Found:
+    def with_etag(self, etag: str) -> ObservedValue:
         """What it means to find this ETag. One that is not of exactly one acknowledged write says little."""
         owners = self.by_etag.get(etag, ())
-        return Found(body_digest(owners[0].request.body)) if len(owners) == 1 else SOMETHING
+        return ObservedValue(body_digest(owners[0].request.body)) if len(owners) == 1 else SOMETHING
 
     def last_write(self, call: Call) -> Call | None:
         """Of the writes that certainly took effect before the call, the one that was sent last."""
         earlier = (step for step in reversed(self.writes) if step.latest_us < call.invoke_us)
         return next((step.call for step in earlier if not step.is_optional), None)
 
-    def may_find(self, call: Call, found: Found) -> bool:
+    def may_find(self, call: Call, found: ObservedValue) -> bool:
         """Is there such a value that was not certainly replaced before the call? Spec: Fresh in S3Promises."""
         last = self.last_write(call)
         if call.return_us >= self.end_us or (last is None and found.admits(ABSENT)):
@@ -83,7 +83,7 @@ class KeyHistory:
             if step.latest_us >= since_us and step.call.invoke_us <= call.return_us
         )
 
-    def witness(self, call: Call, found: Found) -> list[Call]:
+    def witness(self, call: Call, found: ObservedValue) -> list[Call]:
         """The calls that show why `may_find` is false: the write that was found, the last write, and the call."""
         return [each for each in (self.puts.get(found.value), self.last_write(call), call) if each is not None]
 
@@ -101,25 +101,25 @@ class KeyHistory:
         may_be_superseded = bool(request.upload and not request.is_conditional and self.rivals(call, attempts))
         return Step(call, call.latest_us, self._condition(call), leaves, not call.is_ok or may_be_superseded)
 
-    def _condition(self, call: Call) -> Found | None:
+    def _condition(self, call: Call) -> ObservedValue | None:
         if not call.request.is_conditional or call.return_us >= self.end_us:
             return None
         return NOTHING if call.request.if_none_match else self.with_etag(call.request.if_match)
 
-    def _read(self, call: Call) -> Found | None:
+    def _read(self, call: Call) -> ObservedValue | None:
         if call.request.action not in READS:
             return None
         if not call.is_ok:
             return NOTHING if call.is_missing else None
         if call.request.action == "HeadObject" or call.request.range:
             return self.with_etag(call.reply.etag)
-        return Found(call.reply.digest) if call.reply.digest in self.puts else None
+        return ObservedValue(call.reply.digest) if call.reply.digest in self.puts else None
 
-    def _refusal(self, call: Call) -> Found | None:
+    def _refusal(self, call: Call) -> ObservedValue | None:
         if not call.is_condition_false or (call.is_missing and call.request.action in READS):
             return None
         wanted = self._condition(call)
-        return None if wanted is None or wanted == SOMETHING else Found(wanted.value, is_equal=False)
+        return None if wanted is None or wanted == SOMETHING else ObservedValue(wanted.value, is_equal=False)
 
 
 def key_histories(calls: Sequence[Call]) -> dict[str, KeyHistory]:

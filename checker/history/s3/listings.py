@@ -1,7 +1,7 @@
 """Checks ListObjects and ListObjectsV2. Spec: FreshLists, OrderedPages.
 
-A listing is not a snapshot, and a page may be short. So each key is judged alone, and is missing only if the pages were
-followed to their end. Python orders strings by code point, which is the order of their UTF-8 bytes.
+A listing is not a snapshot, and a page may be short. So each key is checked alone, and is missing only if the pages
+were followed to their end. Python orders strings by code point, which is the order of their UTF-8 bytes.
 """
 
 from collections import defaultdict
@@ -35,7 +35,7 @@ def listings(pages: Iterable[Call]) -> list[list[Call]]:
 
 
 def check_listings(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Judge the lists of objects in one folder."""
+    """Check the lists of objects in one folder."""
     for pages in listings(call for call in calls if call.request.action in LISTS):
         request = pages[0].request
         names: dict[str, list[KeyHistory]] = defaultdict(list)
@@ -92,8 +92,8 @@ def _flaw(page: Call, names: Names) -> str:
     request, reply = page.request, page.reply
     if request.limit and len(_names(page)) > request.limit:
         return f"the page has more entries than max-keys={request.limit} allows"
-    if strangers := [name for name in _names(page) if name not in names]:
-        return f"the page has {strangers[0]!r}, which is no key or common prefix of this list"
+    if foreign := [name for name in _names(page) if name not in names]:
+        return f"the page has {foreign[0]!r}, which is no key or common prefix of this list"
     if reply.is_truncated and request.action == "ListObjectsV2" and not reply.next_token:
         return "the page is truncated, but has no continuation token"
     return ""

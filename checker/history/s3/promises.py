@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 
-class Promise(NamedTuple):
+class S3Promise(NamedTuple):
     """One sentence for an operator, and the theorem of spec/s3/S3Promises.tla that implies it."""
 
     statement: str
@@ -11,113 +11,115 @@ class Promise(NamedTuple):
 
 
 PROMISES: Final = {
-    "read-after-write": Promise(
+    "read-after-write": S3Promise(
         "A read returns the last acknowledged write, or a concurrent one.", "AReadSeesEarlierWritesAndDeletes"
     ),
-    "read-after-delete": Promise(
+    "read-after-delete": S3Promise(
         "A read that begins after a delete was acknowledged does not find the deleted object.",
         "AReadSeesEarlierWritesAndDeletes",
     ),
-    "monotonic-reads": Promise(
+    "monotonic-reads": S3Promise(
         "Once a read has returned an object, no later read returns an older one.", "ReadsNeverGoBackInTime"
     ),
-    "linearizable-reads": Promise(
+    "linearizable-reads": S3Promise(
         "One order of a key's writes and deletes agrees with real time and with every read.", "EachKeyIsLinearizable"
     ),
-    "whole-bodies": Promise(
+    "whole-bodies": S3Promise(
         "A read returns all the bytes of one write, even while the object is overwritten.",
         "AReadReturnsOneWholeObjectWithItsEtag",
     ),
-    "exact-ranges": Promise(
+    "exact-ranges": S3Promise(
         "A range read returns exactly the requested bytes of one write.", "ARangeHasExactlyTheRequestedBytes"
     ),
-    "conditional-reads": Promise(
+    "conditional-reads": S3Promise(
         "A read with If-Match returns that object, and is refused only if the object is gone.",
         "AConditionalReadReturnsNoOtherObject",
     ),
-    "list-after-write": Promise(
+    "list-after-write": S3Promise(
         "A list shows the last acknowledged write of each key, or a concurrent one.", "AListSeesEarlierWritesAndDeletes"
     ),
-    "list-after-delete": Promise(
+    "list-after-delete": S3Promise(
         "A list that begins after a delete was acknowledged does not show the deleted object.",
         "AListSeesEarlierWritesAndDeletes",
     ),
-    "paged-lists": Promise(
+    "paged-lists": S3Promise(
         "The pages of ListObjectsV2 respect max-keys, and have each key or common prefix once.",
         "PagesHaveEachKeyOnceAndInOrder",
     ),
-    "paged-lists-v1": Promise("The pages of the older ListObjects do so, too.", "PagesHaveEachKeyOnceAndInOrder"),
-    "sorted-lists": Promise(
+    "paged-lists-v1": S3Promise("The pages of the older ListObjects do so, too.", "PagesHaveEachKeyOnceAndInOrder"),
+    "sorted-lists": S3Promise(
         "Keys are listed in the order of their UTF-8 bytes, from wherever a list starts.",
         "PagesHaveEachKeyOnceAndInOrder",
     ),
-    "bulk-deletes": Promise(
+    "bulk-deletes": S3Promise(
         "DeleteObjects deletes every key that it reports as deleted.", "AReadSeesEarlierWritesAndDeletes"
     ),
-    "one-creator": Promise(
+    "one-creator": S3Promise(
         "Of the clients that create a key with If-None-Match: *, only one succeeds.", "OnlyOneClientCreatesAKey"
     ),
-    "one-successor": Promise(
+    "one-successor": S3Promise(
         "Of the clients that replace an object with If-Match, only one succeeds.", "OnlyOneClientReplacesAnObject"
     ),
-    "one-completion": Promise(
+    "one-completion": S3Promise(
         "Of the multipart uploads that are completed on the same condition, only one succeeds.",
         "OnlyOneClientCreatesAKey",
     ),
-    "slow-bodies": Promise(
+    "slow-bodies": S3Promise(
         "A condition still holds when the write takes effect, however slowly the body was sent.",
         "EachKeyIsLinearizable",
     ),
-    "justified-refusals": Promise(
+    "justified-refusals": S3Promise(
         "A write gets 412 only if its condition is false, and 409 only if another write interferes.",
         "ARefusalHasItsReason",
     ),
-    "linearizable-conditions": Promise(
+    "linearizable-conditions": S3Promise(
         "One order of a key's writes also explains which conditions held and which did not.", "EachKeyIsLinearizable"
     ),
-    "refused-without-effect": Promise(
+    "refused-without-effect": S3Promise(
         "A write that is refused for its condition or its checksum changes nothing.", "ARefusedWriteHasNoEffect"
     ),
-    "atomic-uploads": Promise(
+    "atomic-uploads": S3Promise(
         "Nothing of a multipart upload is visible until it is completed, and then exactly its parts.",
         "AnUploadAppearsAllAtOnce",
     ),
-    "aborted-uploads": Promise(
+    "aborted-uploads": S3Promise(
         "An aborted upload accepts no more parts, and cannot be completed.", "AnAbortedUploadIsOver"
     ),
-    "listed-uploads": Promise(
+    "listed-uploads": S3Promise(
         "An upload is listed from its creation until it is completed or aborted.", "ExactlyTheOpenUploadsAreListed"
     ),
-    "whole-copies": Promise(
+    "whole-copies": S3Promise(
         "A copy has the bytes of its source, and keeps them when the source changes.", "ACopyHasTheBodyOfItsSource"
     ),
-    "part-copies": Promise("A part made by UploadPartCopy has the bytes of its source.", "ACopyHasTheBodyOfItsSource"),
-    "one-etag": Promise(
+    "part-copies": S3Promise(
+        "A part made by UploadPartCopy has the bytes of its source.", "ACopyHasTheBodyOfItsSource"
+    ),
+    "one-etag": S3Promise(
         "Writes, reads and lists report the same ETag for an object, and another for other bytes.",
         "AReadReturnsOneWholeObjectWithItsEtag",
     ),
-    "content-md5": Promise(
+    "content-md5": S3Promise(
         "A body that does not match its Content-MD5 is refused.", "ADamagedOrPartialBodyIsNeverStored"
     ),
-    "checksums": Promise(
+    "checksums": S3Promise(
         "A body that does not match its x-amz-checksum-sha256 is refused, and a read reports the true one.",
         "ADamagedOrPartialBodyIsNeverStored",
     ),
-    "kept-metadata": Promise(
+    "kept-metadata": S3Promise(
         "User metadata and content headers come back as they were written.", "AReadReturnsOneWholeObjectWithItsEtag"
     ),
-    "version-order": Promise(
+    "version-order": S3Promise(
         "Every write makes a version that stays readable, and versions are listed newest first.",
         "VersionsAreListedNewestFirst",
     ),
-    "delete-markers": Promise(
+    "delete-markers": S3Promise(
         "A delete adds a marker that hides the object, and deleting the marker restores the object.",
         "ADeleteMarkerKeepsTheVersionsBelowIt",
     ),
-    "broken-connections": Promise(
+    "broken-connections": S3Promise(
         "A write whose connection breaks in mid-body changes nothing.", "ADamagedOrPartialBodyIsNeverStored"
     ),
-    "durable-writes": Promise(
+    "durable-writes": S3Promise(
         "Acknowledged writes and deletes survive the faults that were injected.", "OnlyRequestsChangeTheStore"
     ),
 }

@@ -1,6 +1,6 @@
-"""Checks when multipart uploads are open. Spec: FinalAborts, ListedUploads. contents.py judges what they make.
+"""Checks when multipart uploads are open. Spec: FinalAborts, ListedUploads. contents.py checks what they make.
 
-Amazon documents that requests in flight during an abort may succeed, so only those sent after it are judged.
+Amazon documents that requests in flight during an abort may succeed, so only those sent after it are checked.
 """
 
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ from checker.history.s3.findings import Findings
 
 
 def check_uploads(calls: Sequence[Call], findings: Findings) -> None:
-    """Judge the uploads of one folder."""
+    """Check the uploads of one folder."""
     by_upload = grouped(calls, lambda call: call.request.upload)
     lists = [call for call in calls if call.request.action == "ListMultipartUploads" and call.is_ok]
     for created in calls:

@@ -1,6 +1,6 @@
 """Checks versions and delete markers. Spec: OrderedVersions, KeptVersions.
 
-Only requests that overlap no write of their key are judged: for those it is certain which versions exist.
+Only requests that overlap no write of their key are checked: for those it is certain which versions exist.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,7 +16,7 @@ Versions = Mapping[str, Call]
 
 
 def check_versions(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Judge those keys of a folder whose versions were listed, with the key as the prefix."""
+    """Check those keys of a folder whose versions were listed, with the key as the prefix."""
     pages = (call for call in calls if call.request.action == "ListObjectVersions" and call.request.key in keys)
     for name, own in grouped(pages, lambda call: call.request.key).items():
         writes = [call for call in keys[name].calls if call.request.action in WRITES and call.outcome != "failed"]

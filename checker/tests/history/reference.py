@@ -1,4 +1,4 @@
-"""Correct systems, their histories, and a brute-force judge. None of it shares code with the models."""
+"""Correct systems, their histories, and a brute-force check. None of it shares code with the models."""
 
 from collections.abc import Callable, Iterator, Sequence
 from random import Random

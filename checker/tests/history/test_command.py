@@ -47,7 +47,7 @@ def test_the_manuals_history_is_refused_as_the_manual_says(file: Path) -> None:
     assert code == 1 and OUTPUT in output
 
 
-def test_a_kept_run_is_judged_again_and_keeps_its_first_verdict(file: Path) -> None:
+def test_a_kept_run_is_checked_again_and_keeps_its_first_verdict(file: Path) -> None:
     run = file.parent
     command(run, "--model", "register", "--out", run)
     assert json.loads(command(run, "--json")[1])["checks"][0]["anomaly_counts"] == {"stale-read": 1}
@@ -96,7 +96,7 @@ def test_an_operation_is_unknown_wherever_a_crash_cuts_its_second_line(file: Pat
 
 
 @pytest.mark.parametrize(("popped", "code"), [(2, 0), (1, 1)])
-def test_the_manuals_own_model_judges_a_stack(file: Path, popped: int, code: int) -> None:
+def test_the_manuals_own_model_checks_a_stack(file: Path, popped: int, code: int) -> None:
     file.with_name("stack.py").write_text(STACK)
     pushes = [replace(READ, id=n, function="push", argument=n, result=None, invoke_us=n, return_us=n) for n in (1, 2)]
     write_history(

@@ -51,7 +51,7 @@ def _explains(order: tuple[Access, ...]) -> bool:
 
 @settings(max_examples=1500, deadline=None)
 @given(histories())
-def test_a_register_is_accused_exactly_if_no_order_explains_it(history: list[Access]) -> None:
+def test_a_register_is_refused_exactly_if_no_order_explains_it(history: list[Access]) -> None:
     found = contradiction(history)
     assert (found == ()) == is_explained(history)
     assert len(found) <= 4 and set(found) <= {*history, Access(True, None, -math.inf, -math.inf)}

@@ -1,4 +1,4 @@
-"""The models against correct systems, and against a judge that tries every order."""
+"""The models against correct systems, and against a check that tries every order."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -32,7 +32,7 @@ BATCH = 10  # histories for each example: they cost less than Hypothesis takes t
 randoms = st.integers(0, 499).map(Random)
 
 
-def judged(name: str, operations: Sequence[Operation]) -> Check:
+def checked(name: str, operations: Sequence[Operation]) -> Check:
     verdict = check_history(find_model(name.split()[0]), History(operations))
     assert not any("raised" in reason for reason in verdict.reasons), verdict.reasons
     return verdict
@@ -47,7 +47,7 @@ def has_unordered_appends(history: Sequence[Operation]) -> bool:
 
 def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> None:
     """The verdict is the oracle's, and a witness stays unexplained if all other outcomes are unknown."""
-    verdict = judged(name, history)
+    verdict = checked(name, history)
     if verdict.status != "refused" and "snapshot" in name and has_unordered_appends(history):
         return
     assert (verdict.status != "refused") == is_explained(history), (verdict, history)
@@ -62,8 +62,8 @@ def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> Non
 @pytest.mark.parametrize("name", SYSTEMS)
 @settings(max_examples=50)
 @given(randoms, st.integers(1, 5), st.sampled_from([0, 0.1, 0.3]))
-def test_a_correct_system_is_never_accused(name: str, random: Random, clients: int, unknown: float) -> None:
-    assert judged(name, simulate(SYSTEMS[name], random, 60, clients=clients, unknown=unknown)).anomalies == []
+def test_a_correct_system_is_never_refused(name: str, random: Random, clients: int, unknown: float) -> None:
+    assert checked(name, simulate(SYSTEMS[name], random, 60, clients=clients, unknown=unknown)).anomalies == []
 
 
 @pytest.mark.parametrize("name", EXACT)
@@ -99,7 +99,7 @@ def test_chains_of_cas_and_the_general_search_agree_on_longer_histories(random: 
 )
 def test_a_database_passes_its_own_isolation_level_and_fails_the_next(snapshots: bool, kept: str, broken: str) -> None:
     history = simulate(weak_database(Random(1), snapshots=snapshots), Random(2), 1500)
-    assert [judged(f"append:{level}", history).status for level in (kept, broken)] == ["accepted", "refused"]
+    assert [checked(f"append:{level}", history).status for level in (kept, broken)] == ["accepted", "refused"]
 
 
 @pytest.mark.parametrize("name", SYSTEMS)
@@ -108,12 +108,12 @@ def test_only_a_history_with_evidence_is_accepted(name: str) -> None:
     unknown = [replace(each, outcome="unknown") for each in history]
     refused = [replace(each, outcome="failed") for each in history]
     unread = [each for each in history if each.function in ("write", "add", "enqueue", "open", "transfer")]
-    assert judged(name, history).status == "accepted"
-    assert {judged(name, each).status for each in ([], unknown, refused, unread)} == {"unchecked"}
+    assert checked(name, history).status == "accepted"
+    assert {checked(name, each).status for each in ([], unknown, refused, unread)} == {"unchecked"}
 
 
 @pytest.mark.parametrize("name", [name for name in SYSTEMS if name != "bank"])  # a bank may be stale
 def test_a_system_that_forgets_is_refused_with_a_small_witness(name: str) -> None:
-    verdict = judged(name, simulate(SYSTEMS[name], Random(1), 400, clients=2, unknown=0, stale=0.1))
+    verdict = checked(name, simulate(SYSTEMS[name], Random(1), 400, clients=2, unknown=0, stale=0.1))
     assert verdict.status == "refused"
     assert len(verdict.anomalies[0].witness) <= 6

@@ -4,8 +4,8 @@ import msgspec
 
 from checker.history.amberio.archive import ArchiveEvent, Arrival
 from checker.history.amberio.model import ClusterRunFile
+from checker.tests.amberio.test_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, invalidation, put
 from checker.tests.rules.records import Records
-from checker.tests.test_history_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, doubt, put
 
 
 def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
@@ -22,6 +22,6 @@ WRONG = {
     "a write that arrived with another generation": arrived([put(FIRST, "e1", generation=5)]),
     "a shipment that never arrived": arrived([], SHIPPED),
     "a late deletion that removed a newer object": arrived([ONE, TWO, FOUR, delete("e2")]),
-    "a doubt without a late write": arrived([ONE, TWO, FOUR], doubt(2)),
-    "a doubt of what never arrived": arrived([ONE, TWO, delete("e2"), ONE], doubt(4)),
+    "a doubt without a late write": arrived([ONE, TWO, FOUR], invalidation(2)),
+    "a doubt of what never arrived": arrived([ONE, TWO, delete("e2"), ONE], invalidation(4)),
 }

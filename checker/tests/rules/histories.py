@@ -4,12 +4,12 @@ from msgspec.structs import replace
 
 from checker import history as consistency
 from checker.history.amberio.operations import ObjectOperation
-from checker.tests import test_history as plain
-from checker.tests import test_history_versions as versions
-from checker.tests.honest_register import PATH, sha256_of
+from checker.tests.amberio import test_history as plain
+from checker.tests.amberio import test_versions as versions
+from checker.tests.amberio.register_histories import PATH, sha256_of
+from checker.tests.amberio.test_history import W1, delete, get, put, refused
+from checker.tests.amberio.test_versions import copy, erase, get_version, listed, listed_versions, tag
 from checker.tests.rules.records import Records, RegisterRecords
-from checker.tests.test_history import W1, delete, get, put, refused
-from checker.tests.test_history_versions import copy, erase, get_version, listed, listed_versions, tag
 
 READ = get("r", 20, 30, 1, "w1")
 UNSHOWN = replace(READ, sha256=None)

@@ -1,4 +1,4 @@
-"""Runs whose history is linearizable, but is not what their traces or run.json say; and honest runs much like them."""
+"""Runs whose history is linearizable, but is not what their traces or run.json say; and valid runs much like them."""
 
 from typing import Any
 
@@ -7,10 +7,10 @@ from msgspec.structs import replace
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ListedVersion, ObjectOperation
-from checker.tests.honest_register import PATH, etag_of
+from checker.tests.amberio.register_histories import PATH, etag_of
+from checker.tests.amberio.test_history import delete, get, operation, put
+from checker.tests.amberio.test_scans import accept, answer
 from checker.tests.rules.records import Line, Records
-from checker.tests.test_history import delete, get, operation, put
-from checker.tests.test_history_scans import accept, answer
 
 
 def write(ballot: int, write_id: str, generation: int, outcome: str = "applied", **fields: Any) -> list[Line]:
@@ -49,7 +49,7 @@ WZ, TZ = put("w2", 20, 30, 1, node="n1", path=LAST), write(1, "w2", 1, path=LAST
 ITEM, ITEM_V2, ITEM_Z = (PATH, 1, E1, False, [0]), (PATH, 2, E2, False, [0, 2]), (LAST, 1, E2, False, [0])
 LATEST = ListedVersion(PATH, 2, True, False, E2)
 LOST, LOST_DELETE = put("u", 0, None, node="n1"), delete("d", 0, None, node="n1")
-"""A write without an answer lets a history explain much that traces do not."""
+"""A write without a response lets a history explain much that traces do not."""
 READ = get("r", 40, 50, 1, "w1", node="n1")
 REFUSED = put("f", 20, 30, node="n1", outcome="failed", status=412, condition="absent")
 REFUSAL = write(2, "f", 1, "refused", condition="absent")
@@ -160,7 +160,7 @@ WRONG = {
     ),
     "a late retry that took effect again": Records([W1, replace(W2, used_id="w1", etag=E1)], T1 + write(2, "w1", 2)),
     "a write that took effect at two nodes": Records([W1], T1, {"n2": write(2, "w1", 2)}),
-    "a write without an answer that took effect twice": Records([LOST], write(1, "u", 1) + write(2, "u", 2)),
+    "a write without a response that took effect twice": Records([LOST], write(1, "u", 1) + write(2, "u", 2)),
     "a failed write that took effect": Records([GIVEN_UP], T1),
     "a failed write that a replica has stored": Records([GIVEN_UP], T1[:1], {"n2": [STORED]}),
     "a failed write that its node has claimed": Records([GIVEN_UP], [T1[0] | {"event": "Claim"}]),

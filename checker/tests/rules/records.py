@@ -12,12 +12,12 @@ from checker import history
 from checker.history.amberio.archive import RECORD, Arrival
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ObjectOperation
+from checker.tests.amberio.test_history import REGISTER
 from checker.tests.support import write_operations
-from checker.tests.test_history import REGISTER
 from checker.trace.load import TraceFile, Traces
 
 Line = dict[str, Any]
-Judge = Callable[[], list[str]]
+RunChecker = Callable[[], list[str]]
 """Returns the objections to one run, by the rules as they are at the time of the call."""
 
 
@@ -31,7 +31,7 @@ class Records:
     run: ClusterRunFile = field(default_factory=ClusterRunFile)
     arrivals: Sequence[Arrival] = ()
 
-    def judge_in(self, folder: Path) -> Judge:
+    def checker_in(self, folder: Path) -> RunChecker:
         """Write the records to this folder."""
         (folder / "traces").mkdir(parents=True)
         traces = Traces(REGISTER, ())
@@ -53,7 +53,7 @@ class RegisterRecords:
 
     operations: Sequence[history.Operation]
 
-    def judge_in(self, folder: Path) -> Judge:
+    def checker_in(self, folder: Path) -> RunChecker:
         """Write the history to this folder."""
         folder.mkdir()
         (folder / history.HISTORY_FILE).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))

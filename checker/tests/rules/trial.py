@@ -15,55 +15,55 @@ from checker.history import amberio as history
 from checker.history.amberio import model
 from checker.history.amberio.operations import ObjectOperation
 from checker.tests.rules import arrivals, histories, joins
-from checker.tests.rules.records import Judge, Records, RegisterRecords
+from checker.tests.rules.records import Records, RegisterRecords, RunChecker
 from checker.tests.rules.weakening import weakenings
 
 CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG
-ARGUED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("argued.toml").read_text())
+WAIVED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("waived.toml").read_text())
 NOTES: Final = (model.limitations, ObjectOperation.as_operation, ObjectOperation.__str__)
 """The sentences of these functions refuse nothing."""
 
 
-def let_through(corruptions: Mapping[str, Records | RegisterRecords], room: Path) -> dict[str, str]:
+def let_through(corruptions: Mapping[str, Records | RegisterRecords], folder: Path) -> dict[str, str]:
     """For each weakening, a corruption that is refused without it and accepted with it; "" if there is none."""
-    judges = {name: each.judge_in(room / str(number)) for number, (name, each) in enumerate(corruptions.items())}
-    calls = {name: _calls(judge) for name, judge in judges.items() if judge()}
+    checkers = {name: each.checker_in(folder / str(number)) for number, (name, each) in enumerate(corruptions.items())}
+    calls = {name: _calls(run_checker) for name, run_checker in checkers.items() if run_checker()}
     names = [each.name for each in pkgutil.walk_packages(history.__path__, f"{history.__name__}.")]
     found = {}
     for weakening in weakenings([history, run_file, *map(importlib.import_module, names)]):
         if weakening.function not in NOTES:
             reaching = [name for name, called in calls.items() if id(weakening.function.__code__) in called]
             with weakening.applied():
-                found[weakening.name] = next((name for name in reaching if _accepts(judges[name])), "")
+                found[weakening.name] = next((name for name in reaching if _accepts(checkers[name])), "")
     return found
 
 
-def _calls(judge: Judge) -> set[int]:
-    """The ids of the code that judges a run: weakening anything else cannot change the verdict."""
+def _calls(run_checker: RunChecker) -> set[int]:
+    """The ids of the code that checks a run: weakening anything else cannot change the verdict."""
     with cProfile.Profile() as profile:
-        judge()
+        run_checker()
     return {id(entry.code) for entry in profile.getstats()}
 
 
-def _accepts(judge: Judge) -> bool:
+def _accepts(run_checker: RunChecker) -> bool:
     try:
-        return not judge()
+        return not run_checker()
     except (AssertionError, AttributeError, LookupError, TypeError):
         return False  # a checker that crashes has accepted nothing
 
 
 def main() -> int:
     """Print each weakening with its corruption or its argument; return 1 if one has neither."""
-    with tempfile.TemporaryDirectory(prefix="rules-") as room:
-        found = let_through(CORRUPTIONS, Path(room))
+    with tempfile.TemporaryDirectory(prefix="rules-") as folder:
+        found = let_through(CORRUPTIONS, Path(folder))
     for name, corruption in found.items():
-        status = "needed" if corruption else "argued" if name in ARGUED else "MISSED"
-        print(f"{status}  {name}\n        {corruption or ARGUED.get(name, 'no corruption gets through')}")
+        status = "needed" if corruption else "waived" if name in WAIVED else "MISSED"
+        print(f"{status}  {name}\n        {corruption or WAIVED.get(name, 'no corruption gets through')}")
     left = {name for name, corruption in found.items() if not corruption}
-    missed = left - ARGUED.keys()
+    missed = left - WAIVED.keys()
     print(
         f"{len(found)} weakenings, {len(CORRUPTIONS)} corruptions: "
-        f"{len(found) - len(left)} let one through, {len(left - missed)} argued, {len(missed)} missed"
+        f"{len(found) - len(left)} let one through, {len(left - missed)} waived, {len(missed)} missed"
     )
     return 1 if missed else 0
 

@@ -1,8 +1,8 @@
 ---------------------------- MODULE LogTieringMC ----------------------------
 (***************************************************************************)
 (* LogTiering with bounds, and its promises.  Its three kinds of actors    *)
-(* meet only at the marks, so each model lets one kind misbehave freely:   *)
-(* shippers, a node, or clients.                                           *)
+(* interact only through the watermarks, so each model lets one kind       *)
+(* misbehave freely: shippers, a node, or clients.                         *)
 (***************************************************************************)
 EXTENDS LogTiering, FiniteSets
 

@@ -8,7 +8,7 @@ EXTENDS MembershipMC, TLC
 
 VARIABLES
     begun,         \* operation -> how many writes had taken effect when it began
-    responded       \* operation -> the writes that its answer reflects
+    responded      \* operation -> the writes that its answer reflects
 
 Reader == 0
 

@@ -9,9 +9,9 @@
 (* epoch that any of them has recorded.  That may not be the latest one.   *)
 (*                                                                         *)
 (* What this leaves out: a receiver that is the whole target, and so has   *)
-(* no others there (impl/node/membership/register.py).                       *)
+(* no others there (impl/node/membership/register.py).                     *)
 (*                                                                         *)
-(* The code: impl/node/membership/rejoiner.py, impl/protocol/rejoining.py.       *)
+(* The code: impl/node/membership/rejoiner.py, impl/protocol/rejoining.py. *)
 (***************************************************************************)
 EXTENDS MembershipMC
 

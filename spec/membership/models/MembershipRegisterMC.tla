@@ -11,7 +11,7 @@
 (* enter an epoch only once it is chosen, which may be much later.  The    *)
 (* theorem is that each epoch is still a step of Membership then.          *)
 (*                                                                         *)
-(* The code: impl/node/membership/register.py, changes.py and driver.py.       *)
+(* The code: impl/node/membership/register.py, changes.py and driver.py.   *)
 (***************************************************************************)
 EXTENDS MembershipMC
 

@@ -6,16 +6,16 @@
 (*                                                                         *)
 (* Instead of the register there is a sequence of heads that are chosen    *)
 (* one after the other and stored on some of the nodes.  RegisterMC shows  *)
-(* that it looks like that to whoever reads it.  What is deleted is        *)
-(* forgotten when every node has the deletion or has forgotten it;         *)
-(* HealingMC shows that nothing older then comes back to the register, and *)
-(* that generations continue.                                              *)
+(* that it looks like that to any reader.  What is deleted is forgotten    *)
+(* when every node has the deletion or has forgotten it; HealingMC shows   *)
+(* that nothing older then comes back to the register, and that            *)
+(* generations continue.                                                   *)
 (*                                                                         *)
 (* There is no clock.  Instead, the model states which requests must be    *)
-(* dead when a node settles.  Each round (a head that was read, a look,    *)
+(* dead when a node finalizes.  Each round (a head that was read, a probe, *)
 (* the request that resulted) knows which nodes have made a record since   *)
 (* it began, and no round that knows of n may be left when n takes the     *)
-(* look by which it settles.  Any round may die at any time.  So the       *)
+(* probe by which it finalizes.  Any round may die at any time.  So the    *)
 (* results hold for all request lifetimes and waiting times that keep to   *)
 (* this order.                                                             *)
 (***************************************************************************)
@@ -29,9 +29,9 @@ CONSTANTS
                    \* body
     Found,         \* what the archive may hold at the start
     RequestMax,    \* bound on requests in progress
-    Notifies,         \* whether nodes report their records to each other
+    Notifies,      \* whether nodes report their records to each other
     Restarts,      \* whether nodes restart
-    Responses,       \* whether clients of a write-through wait
+    Responses,     \* whether clients of a write-through wait
     Collects,      \* whether nodes learn of deletions, and forget them
     Copies         \* whether uploads copy parts of bodies
 
@@ -53,7 +53,7 @@ VARIABLES
     requests,      \* those in progress
     round,         \* [Node -> [generation, since]]: a head that was read; since: the nodes that
                    \* have made a record since then
-    calm,          \* [Node -> BOOLEAN]: whether, when it looked, nothing was alive from before its
+    calm,          \* [Node -> BOOLEAN]: whether, when it probed, nothing was alive from before its
                    \* record
     reached,       \* the highest generation that the archive ever held
     undone,        \* whether something newer was replaced for another reason than that its bytes

@@ -11,7 +11,7 @@ CONSTANTS EpochsMax, ValueMax, RecordsMax, Slots
 VARIABLES
     value,      \* the last value that was written
     promised,   \* [Sector -> the newest value that was flushed or read]
-    required,       \* the oldest values that the request in progress may return
+    required,   \* the oldest values that the request in progress may return
     seen        \* what the last step returned to a client
 
 ghosts == <<value, promised, required, seen>>
@@ -42,9 +42,9 @@ ClientWrites ==
     /\ value' = value + 1
     /\ UNCHANGED <<promised, required, seen>>
 
-(* A read at the writer owes its client all answered writes.  A reader     *)
-(* beside the writer may have seen a record that the writer has not had    *)
-(* acknowledged yet; but then the writer has answered its writes, too.     *)
+(* A read at the writer must show all acknowledged writes.  A reader    *)
+(* beside the writer may have seen a record that the writer has not had *)
+(* acknowledged yet; but then the writer has answered its writes, too.  *)
 ClientAsks ==
     /\ \/ BeginRead(1) /\ required' = promised
        \/ \E g \in DOMAIN gateway, S \in (SUBSET Sector) \ {{}} :
@@ -62,7 +62,7 @@ ClientGetsResponse ==
     /\ promised' = Newest(promised, Newest(required, seen'))
     /\ UNCHANGED value
 
-(* An answer is kept for one state, in which the invariants judge it.      *)
+(* A response is kept for one state, in which the invariants check it. *)
 Forget == seen' = NoChanges /\ required' = NoChanges /\ UNCHANGED <<vars, value, promised>>
 
 Next == IF seen # NoChanges THEN Forget

@@ -1,8 +1,9 @@
 ------------------------------ MODULE CopiesMC ------------------------------
 (***************************************************************************)
-(* A bounded model of old copies, with the invariants of RegisterPromises: *)
-(* a disk is copied once, and the copy is restored once.  It ends with a   *)
-(* node that counts as having lost its disk; LostMC covers the rest.       *)
+(* A bounded model of rolled-back disks, with the invariants of            *)
+(* RegisterPromises: a disk is copied once, and the copy is restored once. *)
+(* It ends with a node that counts as having lost its disk; LostMC covers  *)
+(* the rest.                                                               *)
 (***************************************************************************)
 EXTENDS Copies, LostMC
 
@@ -20,7 +21,8 @@ AwakeNext ==
     \/ \E r \in Replicas, b \in DOMAIN proposed : IsAwake(r) /\ HAccept(r, b)
 
 (* The copy is made when something is promised and nothing accepted; then the   *)
-(* mark rises once, and one node sees it.  More of this would show nothing new. *)
+(* watermark rises once, and one node sees it.  More of this would show nothing *)
+(* new.                                                                         *)
 CopyNext ==
     \/ \E n \in Losers : promised[n] # None /\ accepted[n] = None /\ copy[n] = NoCopy /\ Copy(n)
     \/ \E n \in Losers : copy[n] # NoCopy /\ watermark[n] = copy[n].watermark /\ Rise(n)
@@ -29,7 +31,7 @@ CopyNext ==
     \/ \E n \in Losers : disk[n].generation = 1 /\ watermark[n] > copy[n].watermark /\ PutBack(n)
     \/ \E n \in Node : Compare(n)
 
-(* A node that has seen the mark may be restarted, too, before the other one compares. *)
+(* A node that has seen the watermark may be restarted, too, before the other one compares. *)
 MCStart(n) ==
     /\ restarts < RestartMax
     /\ \E other \in Losers : asks[other] /\ seen[n][other] > watermark[other]

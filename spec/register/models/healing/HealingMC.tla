@@ -13,7 +13,7 @@
 EXTENDS RegisterMC
 
 CONSTANTS
-    Responses,       \* whether the read itself is answered, too; replicas use its reports in any case
+    Responses,     \* whether the read itself is answered, too; replicas use its reports in any case
     Apart          \* whether replicas have received different requests
 
 ASSUME Responses \in BOOLEAN /\ Apart \in BOOLEAN

@@ -83,7 +83,7 @@ ClaimNext ==
 
 ClaimSpec == MCInit /\ [][ClaimNext]_modelVars
 
-(* A row rots on the disk of one of the losers, and later its register is recovered. *)
+(* A row is corrupted on the disk of one of the losers, and later its register is recovered. *)
 CorruptNext ==
     \/ DuelNext
     \/ /\ \/ \E n \in Losers, b \in Ballot : HPrepare(n, b)

@@ -10,9 +10,9 @@ from checker.replay.replay import Replay
 from checker.tests.support import event_of
 from checker.tla import tlc
 from checker.trace import manifest as manifests
+from checker.trace.behaviours import by_key
 from checker.trace.load import load
 from checker.trace.order import linear_extension
-from checker.trace.split import by_key
 from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.session import simulate
@@ -54,11 +54,11 @@ def refused_by_tlc(run: Path) -> dict[str, str]:
     with Replay(manifest, traces, tlc.locate(None), jvms=1) as replay:
         replay.start(by_key(traces, linear_extension(traces)))
         replayed = replay.finish()
-        assert replayed.troubles == [] and not replayed.is_stopped
+        assert replayed.reasons == [] and not replayed.is_stopped
         for key, place in replayed.refused.items():
             assert place is not None
             refused[key] = place
-        for key, fault in replay.cause_faults.items():
+        for key, fault in replay.broken_rules.items():
             refused[key] = min(fault.position, refused.get(key, fault.position))
         return {traces.keys[key]: traces.id(replay.behaviour(key)[place]) for key, place in refused.items()}
 

@@ -14,14 +14,15 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.model import find_anomalies
+from checker.history.amberio.traced import ResponseEvents
 from checker.resources import spec_file
 from checker.run_file import RunFile
 from checker.trace import manifest as manifests
+from checker.trace.behaviours import by_key
 from checker.trace.causes import CauseRules
 from checker.trace.load import Traces, load
 from checker.trace.order import linear_extension
 from checker.trace.pack import Packer, Record, kind_of
-from checker.trace.split import by_key
 from checker.verdict import HISTORY, TRACE, Anomaly, Check, RefusedEvent, Verdict, run_check
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.watch.guards import Grants, check_locks, check_stripes
@@ -53,7 +54,7 @@ def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
     except (CannotCheck, msgspec.DecodeError) as error:  # the server wrote these traces, so that counts against it
         anomalies, events, reached = TraceResult([Anomaly("malformed-trace", str(error))])
     trace = Check(TRACE, anomalies, observations=events)
-    history = Check(HISTORY, find_anomalies(run_paths.root, _manifest(run.manifest).answers))
+    history = Check(HISTORY, find_anomalies(run_paths.root, ResponseEvents.of(_manifest(run.manifest))))
     return Verdict(run=run.id, checks=[trace, history, run_check(run.problems)]), reached
 
 
@@ -68,7 +69,7 @@ def check_traces(run: Path) -> TraceResult:
     for path, indices in sorted(zip(traces.keys, by_key(traces, linear_extension(traces)), strict=True)):
         events = packer.records(indices)
         reached |= reached_in(events)
-        replay, miscaused = _PathReplay(traces, indices, events, nodes), rules.first_fault(indices, events)
+        replay, miscaused = _PathReplay(traces, indices, events, nodes), rules.first_broken(indices, events)
         for place, event in enumerate(events):
             if miscaused and miscaused.position == place:
                 broken = f"{miscaused.rule}: {miscaused.text}"

@@ -31,28 +31,28 @@ class Healing:
             known.pop(node, None)
         register.lost.add(node)
         if node in register.replicas:
-            register.met[node] = set()
+            register.fenced_by[node] = set()
         self._tiering.forget_all(node)
         return ""
 
     def fence_disk(self, event: Record) -> str:
         register = self._register
-        if event.of not in register.met:
+        if event.of not in register.fenced_by:
             return ""
         if event.of == event.node:
             return "c # n"
-        register.met[event.of].add(event.node)
+        register.fenced_by[event.of].add(event.node)
         register.reply.get(event.node, {}).pop(event.of, None)
         return ""
 
     def gather(self, event: Record) -> str:
         register = self._register
-        if event.node not in register.met:
+        if event.node not in register.fenced_by:
             return ""
         if not register.fenced_by_all(event.node):
             return "disk[n].behind /\\ FencedByAll(n)"
-        if set(event.counted) != register.met[event.node] and not self.has_epochs:
-            return "Gather_counted(e) = disk[Gather_node(e)].met"
+        if set(event.counted) != register.fenced_by[event.node] and not self.has_epochs:
+            return "Gather_counted(e) = disk[Gather_node(e)].fencedBy"
         if event.read in register.reads:
             return "q \\notin DOMAIN reads"
         register.reads[event.read] = {}
@@ -68,7 +68,7 @@ class Healing:
         register, node, ballot = self._register, event.node, event.ballot or NO_BALLOT
         if node not in register.replicas:
             return "r \\in group.replicas"
-        if node in register.met and not register.fenced_by_all(node):
+        if node in register.fenced_by and not register.fenced_by_all(node):
             return "disk[r].behind => FencedByAll(r)"
         if ballot != register.used.get(node, NO_BALLOT):
             return "b = used[r]"
@@ -98,13 +98,13 @@ class Healing:
         register.state[node] = (ballot, accepted, shown)
         if accepted == ballot:
             register.proposed[ballot] = (head, NO_BALLOT)
-        register.met.pop(node, None)
+        register.fenced_by.pop(node, None)
         self._tiering.lose_record(node)
         return ""
 
     def back(self, event: Record) -> str:
         register, node = self._register, event.node
-        if node not in register.met:
+        if node not in register.fenced_by:
             return ""
         if not register.fenced_by_all(node):
             return "disk[n].behind /\\ FencedByAll(n)"
@@ -122,7 +122,7 @@ class Healing:
                 return "\\A report \\in reports : report.accepted = None"
             promised = max(promised for _, promised, *_ in reports)
             register.state[node] = (promised, NO_BALLOT, vacant(max(generation for _, _, generation, _ in reports)))
-        del register.met[node]
+        del register.fenced_by[node]
         return ""
 
     @property

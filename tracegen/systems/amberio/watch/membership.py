@@ -73,7 +73,7 @@ class Membership:
         self._causes_of = causes_of
         self._copied: dict[str, int] = {}
         self._out: set[str] = set()
-        self._owed: set[tuple[int, Any]] = set()
+        self._required: set[tuple[int, Any]] = set()
 
     def actions(self) -> dict[str, Action]:
         return {
@@ -87,8 +87,8 @@ class Membership:
         """The rule that the event breaks, or "" once the register is ready for it."""
         register, node = self._register, event.node
         view = self._view[node]
-        if node in register.met and register.met[node] | {node} >= set(view.serving):
-            register.met[node] = set(register.nodes - {node})
+        if node in register.fenced_by and register.fenced_by[node] | {node} >= set(view.serving):
+            register.fenced_by[node] = set(register.nodes - {node})
         register.regroup(register.nodes, view.first, 1)
         if kind in ("Prepare", "Read"):
             register.regroup(view.source, view.first, view.source_quorum)
@@ -106,7 +106,7 @@ class Membership:
 
     def _miscounted(self, event: Record, kind: str, view: Record) -> str:
         if kind in ("Propose", "Acknowledge"):
-            self._owed.add((view.epoch, event.ballot))
+            self._required.add((view.epoch, event.ballot))
             if self._began[event.node].epoch != view.epoch:
                 return "began[n].epoch = view[n].epoch"
             if not _is_quorum(view, event.counted, _read_size if kind == "Propose" else _write_size):
@@ -122,7 +122,7 @@ class Membership:
         counted = holders.intersection(event.counted)
         certain = max(quorum + len(holders) - len(side) for side, quorum in _sides(view))
         self._register.regroup(counted | (holders & {event.node}), view.first, certain)
-        if is_back and (event.node not in holders or event.node not in self._register.met):
+        if is_back and (event.node not in holders or event.node not in self._register.fenced_by):
             return ""
         if view.target == (event.node,) and event.node not in view.source:
             view = _of_source(view)
@@ -172,7 +172,9 @@ class Membership:
     def _uncovered(self, move: int, ballot: Any) -> Any:
         """The highest proposal from before the move that is above this ballot, and not forgotten; None if none is."""
         covered = max(ballot, self._forgotten)
-        return max((owed for epoch, owed in self._owed if epoch < move and owed > covered), default=None)
+        return max(
+            (required for epoch, required in self._required if epoch < move and required > covered), default=None
+        )
 
     def _drop(self, event: Record) -> str:
         self._register.state.pop(event.node, None)

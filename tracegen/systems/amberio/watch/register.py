@@ -37,14 +37,14 @@ class Register:
         """node -> (promised, accepted, head)"""
         self.used: dict[str, Any] = {}
         self.proposed: dict[Any, tuple[Head, Any]] = {}
-        self.unanswered: dict[Any, str] = {}
+        self.pending: dict[Any, str] = {}
         self.reply: dict[str, dict[str, Reply]] = {}
         self.reads: dict[str, dict[str, tuple[Reported, ...]]] = {}
         self.lost: set[str] = set()
         """the nodes that are not in their first disk generation"""
         self.epoch: Counter[str] = Counter()
         """how often all others have discarded what a node had reported"""
-        self.met: dict[str, set[str]] = {}
+        self.fenced_by: dict[str, set[str]] = {}
         """node that has lost its disk and not recovered -> the nodes that have fenced its old disk"""
 
     def regroup(self, replicas: Collection[str], preferred: str, write_quorum: int) -> None:
@@ -84,7 +84,7 @@ class Register:
             return "b > used[c]"
         if ballot in self.proposed:
             return "b \\notin DOMAIN proposed"
-        if event.node in self.met and not self.fenced_by_all(event.node):
+        if event.node in self.fenced_by and not self.fenced_by_all(event.node):
             return "disk[c].behind => FencedByAll(c)"
         self.used[event.node] = ballot
         return ""
@@ -120,7 +120,7 @@ class Register:
         if following and not (following[1] == event.node and following > ballot):
             return "next = None \\/ (Owner(next) = c /\\ next > b)"
         self.proposed[ballot] = (head, following)
-        self.unanswered[ballot] = outcome
+        self.pending[ballot] = outcome
         self.used[event.node] = max(ballot, following)
         return ""
 
@@ -137,14 +137,14 @@ class Register:
         if not (_is_claiming(ballot) and ballot[1] == node):
             return "Claiming(b) /\\ Owner(b) = c"
         if node in self.lost:
-            return "disk[c].life = 1"
+            return "disk[c].generation = 1"
         if self.state.get(node, NO_REPLY)[0]:
             return "promised[c] = None"
         highest = max(ballot, self.used.get(node, NO_BALLOT))
         if following and not (following[1] == node and following > highest):
             return "next = None \\/ (Owner(next) = c /\\ next > Max(b, used[c]))"
         self.proposed.setdefault(ballot, (head, following))
-        self.unanswered.setdefault(ballot, outcome)
+        self.pending.setdefault(ballot, outcome)
         self.used[node] = max(highest, following)
         self.state[node] = state = (max(ballot, following), ballot, head)
         self.reply.setdefault(node, {})[node] = state
@@ -154,10 +154,10 @@ class Register:
         ballot = event.ballot or NO_BALLOT
         if ballot not in self.proposed:
             return "b \\in DOMAIN proposed"
-        if ballot not in self.unanswered:
-            return "Acknowledge_ballot(e) \\in DOMAIN unanswered"
-        if event.outcome != self.unanswered[ballot]:
-            return f"Acknowledge_outcome(e) = unanswered[..]: {event.outcome} is not {self.unanswered[ballot]}"
+        if ballot not in self.pending:
+            return "Acknowledge_ballot(e) \\in DOMAIN pending"
+        if event.outcome != self.pending[ballot]:
+            return f"Acknowledge_outcome(e) = pending[..]: {event.outcome} is not {self.pending[ballot]}"
         if event.generation != self.proposed[ballot][0][0]:
             return "Acknowledge_generation(e) = proposed[..].head.generation"
         if ballot[1] != event.node:
@@ -171,7 +171,7 @@ class Register:
         for replica in event.counted:
             if replies.get(replica, NO_REPLY)[1] != ballot:
                 return "\\A r \\in counted : reply[c][r].accepted = b"
-        del self.unanswered[ballot]
+        del self.pending[ballot]
         return ""
 
     def read(self, event: Record) -> str:
@@ -205,7 +205,7 @@ class Register:
         if not self.may_vote(node):
             return "MayVote(r)"
         if not ballot or (ballot > self.used.get(ballot[1], NO_BALLOT) and ballot[1] not in self.lost):
-            return "b <= used[Owner(b)] \\/ disk[Owner(b)].life > 1"
+            return "b <= used[Owner(b)] \\/ disk[Owner(b)].generation > 1"
         if not ballot > promised:
             return "b > promised[r]"
         self.state[node] = state = (ballot, accepted, head)
@@ -338,11 +338,11 @@ class Register:
 
     def may_vote(self, node: str) -> bool:
         """Is it a replica with its full state?"""
-        return node in self.replicas and node not in self.met
+        return node in self.replicas and node not in self.fenced_by
 
     def fenced_by_all(self, node: str) -> bool:
         """Have all other nodes dropped what this node reported in its earlier disk generation?"""
-        return self.met[node] == self.nodes - {node}
+        return self.fenced_by[node] == self.nodes - {node}
 
     def _replied(self, node: str, ballot: Any, state: Reply) -> None:
         if ballot <= self.used.get(

@@ -32,7 +32,7 @@ class Tiering:
 
     def __init__(self, register: Register) -> None:
         self._register = register
-        self.looked: dict[str, Probed] = {}
+        self.probed: dict[str, Probed] = {}
         self.shipping: dict[str, int] = {}
         self.knows: dict[str, int] = {}
         self.record: dict[str, tuple[int, bool]] = {}
@@ -42,7 +42,7 @@ class Tiering:
 
     def forget_all(self, node: str) -> None:
         """The node has lost its disk, and with it its record of the archive (ForgetAll)."""
-        for known in (self.looked, self.shipping, self.knows, self.record):
+        for known in (self.probed, self.shipping, self.knows, self.record):
             known.pop(node, None)
 
     def actions(self) -> dict[str, Action]:
@@ -67,7 +67,7 @@ class Tiering:
             return f"Restart_archived(e) = archived[..]: {event.archived} is not {archived}"
         if event.finalized != finalized:
             return f"Restart_finalized(e) = finalized[..]: {event.finalized} is not {finalized}"
-        for known in (self.looked, self.shipping, self.knows):
+        for known in (self.probed, self.shipping, self.knows):
             known.pop(event.node, None)
         return ""
 
@@ -109,30 +109,30 @@ class Tiering:
         if event.found_generation and event.found_generation not in self.sent:
             return "found.generation > 0 => found.generation \\in sent"
         found = event.found_present, event.found_generation, event.found_etag
-        looked = Probed(generation, deleted, etag, *found, self._record(event.node)[0])
-        self.looked[event.node] = looked
+        probed = Probed(generation, deleted, etag, *found, self._record(event.node)[0])
+        self.probed[event.node] = probed
         self.shipping[event.node] = 0
-        self.knows[event.node] = looked.shows
+        self.knows[event.node] = probed.shows
         return ""
 
     def ship(self, event: Record) -> str:
-        looked = self.looked.get(event.node, NO_PROBE)
+        probed = self.probed.get(event.node, NO_PROBE)
         shipped_head = event.generation, event.deleted, event.etag, event.found_present, event.found_generation
-        if shipped_head != looked[:5]:
-            return f"Ship_generation, _deleted, _etag, _found_present, _found_generation(e) = looked[..]: {looked[:5]}"
-        if not looked.generation > looked.found_generation:
-            return "looked[n].head.generation > looked[n].found.generation"
-        if looked.deleted and not looked.found_present:
-            return "looked[n].head.deleted => looked[n].found.present"
-        wanted = ("etag_is", looked.found_etag) if looked.found_present else ("absent", None)
+        if shipped_head != probed[:5]:
+            return f"Ship_generation, _deleted, _etag, _found_present, _found_generation(e) = probed[..]: {probed[:5]}"
+        if not probed.generation > probed.found_generation:
+            return "probed[n].head.generation > probed[n].found.generation"
+        if probed.deleted and not probed.found_present:
+            return "probed[n].head.deleted => probed[n].found.present"
+        wanted = ("etag_is", probed.found_etag) if probed.found_present else ("absent", None)
         if (event.condition, event.condition_etag) != wanted:
-            return "condition = Unchanged(looked[n].found)"
+            return "condition = Unchanged(probed[n].found)"
         if 2 * event.waited_ms > event.request_lifetime_ms:
             return f"inTime: {event.waited_ms} of {event.request_lifetime_ms} ms"
-        self.shipping[event.node] = looked.generation
-        if not looked.deleted:
-            self.sent.add(looked.generation)
-        del self.looked[event.node]
+        self.shipping[event.node] = probed.generation
+        if not probed.deleted:
+            self.sent.add(probed.generation)
+        del self.probed[event.node]
         return ""
 
     def shipped(self, event: Record) -> str:
@@ -165,7 +165,7 @@ class Tiering:
         if wrong := self._other_record(event):
             return wrong
         archived, finalized = self._record(event.node)
-        looked = self.looked.get(event.node, NO_PROBE)
+        probed = self.probed.get(event.node, NO_PROBE)
         if event.waited_ms < event.request_lifetime_ms:
             return f"waited: {event.waited_ms} of {event.request_lifetime_ms} ms"
         if not event.generation:
@@ -174,10 +174,10 @@ class Tiering:
             return "generation = archived[n]"
         if finalized:
             return "~finalized[n]"
-        if looked.shows != event.generation:
-            return "Shows(looked[n]) = generation"
-        if looked.record != event.generation:
-            return "looked[n].record = generation"
+        if probed.shows != event.generation:
+            return "Shows(probed[n]) = generation"
+        if probed.record != event.generation:
+            return "probed[n].record = generation"
         self.record[event.node] = (archived, True)
         self.recorded.add((archived, True))
         return ""
@@ -185,11 +185,11 @@ class Tiering:
     def invalidate(self, event: Record) -> str:
         if wrong := self._other_record(event):
             return wrong
-        looked = self.looked.get(event.node)
-        if looked is None:
-            return "looked[n] # NoProbe"
-        if not looked.shows < self._record(event.node)[0]:
-            return "Shows(looked[n]) < archived[n]"
+        probed = self.probed.get(event.node)
+        if probed is None:
+            return "probed[n] # NoProbe"
+        if not probed.shows < self._record(event.node)[0]:
+            return "Shows(probed[n]) < archived[n]"
         self.record[event.node] = (0, False)
         return ""
 

@@ -1,0 +1,96 @@
+"""`checker conditions`: which parts of the spec's conditions runs have exercised, and which none has."""
+
+from collections import Counter
+from collections.abc import Hashable, Sequence, Set
+from pathlib import Path
+from typing import Annotated, NamedTuple
+
+import typer
+from rich.table import Table
+
+from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar
+from checker.progress import Progress
+from checker.replay.conditions import ConditionPart, evaluated, parts
+from checker.run_file import RunFile, manifest_of
+from checker.terminal import Terminal, echo_json
+from checker.tla import tlc
+from checker.trace import manifest as manifests
+
+
+class ScenarioRow(NamedTuple):
+    """How many parts of conditions the runs of a scenario evaluated, and how many of them no other scenario did."""
+
+    scenario: str
+    seeds: str
+    runs: int
+    evaluated: int
+    only_here: int
+
+
+def conditions_command(
+    runs: Annotated[list[Path], typer.Argument(help="Run directories: traces/*.ndjson in each.")],
+    manifest: ManifestFile = None,
+    timeout_s: Timeout = 900.0,
+    as_json: AsJson = False,
+    tlc_jar: TlcJar = None,
+) -> None:
+    """Show which conditions of a spec runs have exercised.
+
+    An accepted run says nothing about b in `a => b`, if a never held in it.
+    For each such part: in how many of the runs TLC evaluated it.
+    For each scenario: its seeds, and how many parts its runs evaluated.
+
+    Example: checker conditions runs/*
+    """
+    console = Terminal(stderr=as_json, markup=False)
+    reached: list[tuple[RunFile, set[tlc.Place]]] = []
+    tool, spec = tlc.locate(tlc_jar), manifests.read(manifest_of(runs[0], manifest))
+    found = parts(spec)
+    places = {part.place for part in found}
+    with Progress("conditions") as progress:
+        for number, run in enumerate(runs, start=1):
+            progress.notify(f"{run}, {number} of {len(runs)}")
+            own = places.intersection(evaluated(tool, spec, run, timeout_s=timeout_s))
+            reached.append((RunFile.read(run), own))
+    counts = Counter(place for _, own in reached for place in own)
+    scenarios = by_scenario(reached)
+    never = [part for part in found if not counts[part.place]]
+    if as_json:
+        counted = [
+            {"action": each.operator, "conjunct": each.conjunct, "part": each.text, "runs": counts[each.place]}
+            for each in found
+        ]
+        echo_json({"runs": len(runs), "parts": counted, "scenarios": [row._asdict() for row in scenarios]})
+    else:
+        console.print(_table(found, counts))
+        console.print(_scenario_table(scenarios))
+        console.print(f"{len(found) - len(never)} of {len(found)} parts of conditions evaluated in {len(runs)} runs")
+    raise typer.Exit(1 if never else 0)
+
+
+def by_scenario(runs: Sequence[tuple[RunFile, Set[Hashable]]]) -> list[ScenarioRow]:
+    """One row for each scenario, given the parts that each run evaluated."""
+    rows = []
+    for name in sorted({run.scenario for run, _ in runs}):
+        own = [run for run, _ in runs if run.scenario == name]
+        here = {part for run, reached in runs if run.scenario == name for part in reached}
+        elsewhere = {part for run, reached in runs if run.scenario != name for part in reached}
+        seeds = [run.seed for run in own if run.seed is not None]
+        span = f"{min(seeds)}..{max(seeds)}" if seeds else ""
+        rows.append(ScenarioRow(name, span, len(own), len(here), len(here - elsewhere)))
+    return rows
+
+
+def _scenario_table(rows: Sequence[ScenarioRow]) -> Table:
+    table = Table("scenario", "seeds", "runs", "parts evaluated", "only here", box=None, pad_edge=False)
+    for row in rows:
+        table.add_row(*map(str, row))
+    return table
+
+
+def _table(found: list[ConditionPart], counts: Counter[tlc.Place]) -> Table:
+    """The parts, least often evaluated first."""
+    table = Table("runs", "action", "part of a condition", box=None, pad_edge=False)
+    for part in sorted(found, key=lambda part: counts[part.place]):
+        table.add_row(f"{counts[part.place]:,}", part.operator, part.text)
+    return table

@@ -1,0 +1,153 @@
+"""`checker model`: checks a spec's bounded models and spec mutants; prints a table for people or JSON for machines."""
+
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.console import Console
+
+from checker import resources
+from checker.cli.options import AsJson, Libraries, Timeout, TlcJar, Workers
+from checker.errors import CannotCheck
+from checker.modelcheck.model import (
+    BoundedModel,
+    ModelResult,
+    SpecMutant,
+    SpecMutantResult,
+    Suite,
+    SuiteResult,
+    check,
+    read_standalone,
+    read_suite,
+)
+from checker.modelcheck.results import LongRunRecorder
+from checker.progress import Progress
+from checker.terminal import Terminal, echo_json
+from checker.tla import tlc
+
+SPECS = resources.specs()
+BEHAVIOUR_STATES = 12  # how many of a counterexample's last states are printed
+
+
+def model_command(
+    module: Annotated[Path | None, typer.Argument(help="A .tla file to check, instead of --spec.")] = None,
+    config: Annotated[
+        Path | None, typer.Option(help="The TLC configuration of MODULE.", show_default="MODULE.cfg")
+    ] = None,
+    library: Libraries = None,
+    deep: Annotated[bool, typer.Option("--deep", help="Check the deep models too: minutes.")] = False,
+    spec: Annotated[str, typer.Option(help="Which spec: the name of its folder.")] = "register",
+    specs: Annotated[
+        Path, typer.Option(help="The directory with a folder for each spec.", show_default="spec")
+    ] = SPECS,
+    only: Annotated[
+        list[str] | None, typer.Option("--only", help="Check only the model or spec mutant of this name (repeatable).")
+    ] = None,
+    workers: Workers = None,
+    timeout_s: Timeout = 900.0,
+    record: Annotated[
+        bool, typer.Option("--record", help="Record each long model that holds in long-runs.csv and RESULTS.md.")
+    ] = False,
+    as_json: AsJson = False,
+    tlc_jar: TlcJar = None,
+) -> None:
+    """Model-check a module, or a spec and its mutants.
+
+    Example: checker model Lock.tla --config Lock.cfg
+             checker model --deep
+    """
+    console = Terminal(stderr=as_json, markup=False)
+    if module is None and (config or library):
+        raise CannotCheck("--config and --library need a module: checker model Lock.tla --config Lock.cfg")
+    if module is not None and record:
+        raise CannotCheck(f"--record is for the models of --spec; leave it out to check {module}")
+    suite = read_standalone(module, config, library or ()) if module else read_suite(spec, specs)
+    models, mutants = _chosen(suite, only, deep)
+    run = partial(
+        check,
+        tlc.locate(tlc_jar),
+        suite,
+        models,
+        mutants,
+        workers=workers or os.cpu_count() or 1,
+        timeout_s=timeout_s,
+    )
+    names = [*(f"model {model.name}" for model in models), *(f"spec mutant {mutant.name}" for mutant in mutants)]
+    report = _show(console, names, run, LongRunRecorder(specs, spec, suite) if record else None)
+    if as_json:
+        echo_json(report)
+    else:
+        _summarize(console, report, is_standalone=module is not None)
+    raise typer.Exit(report.exit_code)
+
+
+def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[BoundedModel], list[SpecMutant]]:
+    models = [model for model in suite.models if (model.name in only if only else deep or not model.is_deep)]
+    mutants = [mutant for mutant in suite.mutants if not only or mutant.name in only]
+    if not models and not mutants:
+        names = ", ".join([*(model.name for model in suite.models), *(mutant.name for mutant in suite.mutants)])
+        raise CannotCheck(f"--only {' '.join(only or [])}: there is no such model or spec mutant; there are {names}")
+    return models, mutants
+
+
+def _show(
+    console: Console,
+    names: Sequence[str],
+    run: Callable[..., SuiteResult],
+    recorder: LongRunRecorder | None,
+) -> SuiteResult:
+    """Run the check, and print a line for each result as it comes; `names` has what is checked, in order."""
+    width = max(map(len, names))
+    console.print(f"{'':{width}}  {'states':>10}  {'seconds':>7}")
+    with Progress("checking", names[0]) as progress:
+        left = iter(names[1:])
+
+        def seen(result: ModelResult | SpecMutantResult) -> None:
+            console.print(_line(result, width))
+            if recorder is not None and isinstance(result, ModelResult):
+                recorder.record(result)
+            progress.notify(next(left, "done"))
+
+        return run(seen=seen)
+
+
+def _line(result: ModelResult | SpecMutantResult, width: int) -> str:
+    if isinstance(result, ModelResult):
+        name, well = f"model {result.model}", "ok"
+    else:
+        name, well = f"spec mutant {result.mutant}", f"refuted by {result.breaks} in {result.model}"
+    outcome = "could not check" if result.error is not None else "FAILED" if result.problem is not None else well
+    return f"{name:{width}}  {result.distinct_states:>10,}  {result.seconds:>7.1f}  {outcome}"
+
+
+def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) -> None:
+    for model in report.models:
+        if problem := model.error or model.problem:
+            about = f" ({model.says})" if model.says else ""
+            console.print(f"\nmodel {model.model}{about}: {problem}")
+            for state in model.behaviour[-BEHAVIOUR_STATES:]:
+                console.print(state)
+    for mutant in report.mutants:
+        if problem := mutant.error or mutant.problem:
+            console.print(f"\ntwin {mutant.mutant}: {problem}")
+    for check_name in report.unbroken:
+        console.print(f"\n{check_name}: no spec mutant breaks it, so that it holds is no evidence: add one")
+    console.print("", *(line for release in report.scope.tlc for line in release.lines()), sep="\n")
+    if is_standalone and report.exit_code == 0:
+        console.print(*report.scope.specs[0].lines(), sep="\n")
+    elif skipped := [each.name for each in report.scope.specs if tlc.DEADLOCK in each.not_checked]:
+        console.print(f"not checked: deadlock (switched off) in {', '.join(skipped)}")
+    states = sum(model.distinct_states for model in report.models)
+    totals = [f"models: {_passed(report.models)} passed, with {states:,} states"] if report.models else []
+    if report.mutants:
+        totals.append(f"spec mutants: {_passed(report.mutants)} refuted")
+    if report.unbroken:
+        totals.append(f"invariants and properties without a spec mutant: {len(report.unbroken)}")
+    console.print(f"\n{'; '.join(totals)}")
+
+
+def _passed(results: Sequence[ModelResult | SpecMutantResult]) -> str:
+    return f"{sum(result.problem is None and result.error is None for result in results)} of {len(results)}"

@@ -1,0 +1,69 @@
+"""`checker verify`: check one run; a summary for people, JSON and JUnit for machines, an exit code for both."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from checker.cli.options import AsJson, Libraries, ManifestFile, Timeout, TlcJar
+from checker.errors import CannotCheck
+from checker.progress import Progress
+from checker.report import as_junit, echo_verdict, write_reports
+from checker.terminal import echo, echo_json
+from checker.verify import Options, verify
+
+
+def verify_command(
+    run: Annotated[Path, typer.Argument(help="The run directory (traces/*.ndjson, run.json), or a log.")],
+    manifest: ManifestFile = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")
+    ] = None,
+    as_json: AsJson = False,
+    junit: Annotated[Path | None, typer.Option("--junit", help="Write the JUnit report here, too.")] = None,
+    tlc_jar: TlcJar = None,
+    libraries: Libraries = None,
+    seed_order: Annotated[
+        int | None, typer.Option("--seed-order", help="Replay a random linear extension of the causal order.")
+    ] = None,
+    jvms: Annotated[int | None, typer.Option(min=1, help="JVMs at a time.", show_default="one a core")] = None,
+    cluster: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ADDRESS", help="Have TLC run on the Dask cluster of this scheduler: tcp://10.0.0.5:8786."
+        ),
+    ] = None,
+    timeout_s: Timeout = 900.0,
+    since_ms: Annotated[int | None, typer.Option(help="Replay only keys with an event from this time_ms on.")] = None,
+) -> None:
+    """Check a run's traces and history against a spec.
+
+    Does the spec allow what really happened, and were the responses to clients correct?
+
+    With --cluster, the partitions of a big trace go to a Dask cluster: `dask
+    scheduler`, and `dask worker ADDRESS` on each machine, all with this same
+    Amberio and `distributed` installed. Each thread of a worker runs one JVM, of
+    a gigabyte or more. If a worker dies, another one repeats its work; the
+    verdict is the same.
+
+    Example: checker verify runs/latest
+             checker verify runs/big --cluster tcp://10.0.0.5:8786
+    """
+    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()), since_ms)
+    with Progress("verify") as progress:
+        verdict = verify(run, options, progress.notify)
+    exit_code = verdict.exit_code
+    try:
+        if junit is not None:
+            junit.parent.mkdir(parents=True, exist_ok=True)
+            junit.write_bytes(as_junit(verdict))
+        if out is not None or run.is_dir():
+            write_reports(verdict, run, out)
+    except (CannotCheck, OSError) as error:
+        echo(f"could not write the reports: {error}", err=True)
+        exit_code = exit_code or 2
+    if as_json:
+        echo_json(verdict)
+    else:
+        echo_verdict(verdict, with_coverage=True)
+    raise typer.Exit(exit_code)

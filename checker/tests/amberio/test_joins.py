@@ -1,0 +1,19 @@
+"""A history is accepted only with the traces and the run.json that belong to it."""
+
+from pathlib import Path
+
+import pytest
+
+from checker.history.amberio.model import check_operations
+from checker.tests.rules.joins import RIGHT, WRONG
+
+
+@pytest.mark.parametrize("what", WRONG)
+def test_this_is_refused_though_its_history_is_linearizable(what: str, tmp_path: Path) -> None:
+    assert check_operations(WRONG[what].operations) == []
+    assert WRONG[what].checker_in(tmp_path)()
+
+
+@pytest.mark.parametrize("what", RIGHT)
+def test_this_is_accepted(what: str, tmp_path: Path) -> None:
+    assert RIGHT[what].checker_in(tmp_path)() == []

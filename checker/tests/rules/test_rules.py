@@ -1,0 +1,29 @@
+"""Each of the checker's own rules is needed: weakened, it lets a kept corruption through (rules/trial.py)."""
+
+from pathlib import Path
+
+import pytest
+
+from checker.history.amberio import clients
+from checker.tests.rules import histories
+from checker.tests.rules.trial import CORRUPTIONS, WAIVED, let_through
+from checker.tests.rules.weakening import weakenings
+
+pytestmark = pytest.mark.gate
+
+
+def test_every_kept_corruption_is_refused(tmp_path: Path) -> None:
+    assert [name for name, each in CORRUPTIONS.items() if not each.checker_in(tmp_path / name)()] == []
+
+
+def test_a_rule_is_found_in_the_source_and_is_weak_only_while_it_is_tried() -> None:
+    history = histories.WRONG["a client that does two things at once"]
+    (weakening,) = (each for each in weakenings([clients]) if "it began before" in each.name)
+    with weakening.applied():
+        assert not clients.check(history)
+    assert clients.check(history)
+
+
+def test_every_weakening_lets_a_corruption_through_or_is_waived(tmp_path: Path) -> None:
+    found = let_through(CORRUPTIONS, tmp_path)
+    assert {name for name, corruption in found.items() if not corruption} == WAIVED.keys()

@@ -1,0 +1,136 @@
+"""Hand-written traces of nodes that lose a disk or a row, and recover: the events of spec/register/Healing.tla.
+
+They are built like those in tiering_traces.py. The cluster has a fourth node, which is no replica, but must learn of a
+lost disk like any other.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from integration.traces.forgeries import CLUSTER, STRANGER
+from integration.traces.recombination import TraceEntry
+from integration.traces.tiering_traces import NODES, A, B, Node, TraceBuilder, group
+
+LOST: Final = "n3"
+OTHERS: Final = ("n1", "n2")
+GATHERING: Final = "g1"
+LATE_ROUND: Final = 9
+"""Above the rounds of a trace's writes."""
+
+
+class HealingBuilder(TraceBuilder):
+    """A trace in which nodes also heal. Unless another node is named, it is LOST that does."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.nodes[STRANGER] = Node()
+
+    def lose(self, node: str = LOST) -> TraceEntry:
+        self.nodes[node] = Node()
+        return self.add(node, "Lose")
+
+    def fence_disk(self, lose: TraceEntry, by: Sequence[str] = CLUSTER) -> list[TraceEntry]:
+        return [self.add(node, "FenceDisk", lose, of=lose.node) for node in by if node != lose.node]
+
+    def gather(self, fences: Sequence[TraceEntry], **instead: Any) -> TraceEntry:
+        return self.add(LOST, "Gather", *fences, **{"read": GATHERING, "counted": _nodes(fences), **instead})
+
+    def replace_disk(self) -> TraceEntry:
+        """Lose the disk, let all others learn of it, and ask them what they have; return the Gather."""
+        return self.gather(self.fence_disk(self.lose()))
+
+    def notify(self, gather: TraceEntry, by: Sequence[str] = OTHERS) -> list[TraceEntry]:
+        return [self.add(node, "Notify", gather, read=GATHERING) for node in by]
+
+    def back(self, notifications: Sequence[TraceEntry], **instead: Any) -> TraceEntry:
+        self.nodes[LOST].promised = max(self.nodes[notify.node].promised or [] for notify in notifications) or None
+        return self.add(
+            LOST, "Back", *notifications, **{"read": GATHERING, "counted": _nodes(notifications), **instead}
+        )
+
+    def prepare(self, node: str = LOST, by: Sequence[str] = OTHERS, round: int = LATE_ROUND) -> list[TraceEntry]:
+        """Prepare a ballot, and return the promises."""
+        return self.promise(self.add(node, "Prepare", ballot=[round, node], **group()), by)
+
+    def rejoin(self, promises: Sequence[TraceEntry], **instead: Any) -> TraceEntry:
+        """Take over the newest head: at its own ballot if all who promised have it, and otherwise at the new one."""
+        ballot = promises[0].fields["ballot"]
+        is_chosen = all(promise.fields["was_accepted"] == self._chosen for promise in promises)
+        accepted = self._chosen if is_chosen else ballot
+        self.nodes[ballot[1]] = Node()
+        self._accepted(ballot[1], accepted, ballot, self._head)
+        fields = {"ballot": ballot, "counted": _nodes(promises), "accepted": accepted, **self._newest()}
+        return self.add(ballot[1], "Rejoin", *promises, **{**fields, **instead})
+
+    def report(self, node: str, read: str = "r0") -> TraceEntry:
+        return self.add(node, "Report", read=read, **self._was(node))
+
+    def adopt(self, node: str, report: TraceEntry) -> TraceEntry:
+        fields = {"read": report.fields["read"], "ballot": report.fields["was_accepted"], **self._was(node)}
+        self._accepted(node, fields["ballot"], fields["ballot"], self._head)
+        return self.add(node, "Adopt", report, **fields, **self._newest())
+
+    def floor(self, node: str, ballot: Any, generation: int) -> TraceEntry:
+        self.nodes[node].promised = ballot
+        return self.add(node, "Floor", ballot=ballot, generation=generation)
+
+    def _newest(self) -> dict[str, Any]:
+        return {**self._head, "write_id": f"w{self._chosen[0]}"}
+
+
+def _nodes(entries: Sequence[TraceEntry]) -> list[str]:
+    return [entry.node for entry in entries]
+
+
+def healing_traces() -> list[TraceBuilder]:
+    """The valid ones. Each ends with events that record what the healing has left."""
+    return [script(HealingBuilder(script.__name__.replace("_", " "))) for script in _VALID]
+
+
+def a_new_disk_is_empty(trace: HealingBuilder) -> TraceBuilder:
+    trace.confirm(LOST, trace.archive(trace.write(A))[1])
+    trace.lose()
+    trace.restart()
+    return trace
+
+
+def a_head_is_taken_over_and_proposed_anew(trace: HealingBuilder) -> TraceBuilder:
+    trace.write(A)
+    trace.write(B, on=("n1", LOST))
+    trace.replace_disk()
+    trace.rejoin(trace.prepare())
+    trace.adopt("n2", trace.report(LOST))
+    return trace
+
+
+def a_row_is_recovered_without_its_archive_record(trace: HealingBuilder) -> TraceBuilder:
+    trace.confirm(LOST, trace.archive(trace.write(A))[1])
+    trace.rejoin(trace.prepare())
+    trace.restart()
+    return trace
+
+
+def only_a_promise_is_taken_over(trace: HealingBuilder) -> TraceBuilder:
+    trace.prepare("n1")
+    trace.back(trace.notify(trace.replace_disk()))
+    trace.report(LOST)
+    return trace
+
+
+def write_ids_are_forgotten_with_the_tombstone(trace: HealingBuilder) -> TraceBuilder:
+    trace.write(A)
+    trace.write(None)
+    for node in NODES:
+        trace.collect(node, is_tiered=False)
+    trace.restart()
+    trace.read_of_nothing()
+    return trace
+
+
+_VALID: Final = (
+    a_new_disk_is_empty,
+    a_head_is_taken_over_and_proposed_anew,
+    a_row_is_recovered_without_its_archive_record,
+    only_a_promise_is_taken_over,
+    write_ids_are_forgotten_with_the_tombstone,
+)

@@ -1,0 +1,70 @@
+"""Traces about the archive: valid traces are accepted, and a false one is refused for the one condition that it
+breaks.
+
+The traces are written by hand (tiering_traces.py). Corrupted copies of them are among those in test_corruptions.py.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from checker.modelcheck.weaken import Corpus
+from checker.modelcheck.weakenings import weakenings
+from checker.tests.support import event_of, refusals_of
+from checker.tla import tlc
+from checker.verify import Options, verify
+from impl.tests import schema
+from integration.traces.recombination import MANIFEST, write
+from integration.traces.tiering_forgeries import tiering_forgeries
+from integration.traces.tiering_traces import tiering_traces
+from tracegen.search.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
+from tracegen.systems.amberio.watch.check import check_traces
+
+pytestmark = pytest.mark.gate
+
+TIMEOUT_S = 300.0
+
+
+def test_valid_traces_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in tiering_traces()])
+    verdict = verify(run, Options())
+    assert (verdict.status, verdict.reasons, [refusal.explanation for refusal in refusals_of(verdict)]) == (
+        "accepted",
+        [],
+        [],
+    )
+    with_an_archive = {describe(branch) for branch in WITH_AN_ARCHIVE}
+    assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
+    assert with_an_archive.isdisjoint(verdict.replay.never_taken)
+    assert check_traces(run).anomalies == []
+
+
+def test_valid_traces_are_valid_by_the_schema_of_traces(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in tiering_traces()])
+    lines = [line for file in (run / "traces").glob("*.ndjson") for line in file.read_text().splitlines()]
+    assert [problem for line in lines for problem in schema.faults(json.loads(line))][:10] == []
+
+
+def test_each_forged_trace_is_refused_for_one_condition_only(tmp_path: Path) -> None:
+    forged = tiering_forgeries()
+    run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
+    every = weakenings(MANIFEST)
+    against = [one for each in forged for one in every if (one.operator, one.part) == (each.operator, each.part)]
+    assert len(against) == len(forged)
+    corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
+    assert not corpus.accepted
+    noticed = corpus.check(against)
+    wrong = [
+        f"{each.name}: {finding or 'nothing'}"
+        for each, finding in zip(forged, noticed, strict=True)
+        if not finding.startswith(f"accepts {each.name!r}")
+    ]
+    assert wrong == []
+
+
+def test_each_forged_trace_is_refused_at_its_end_by_the_check_in_the_loop(tmp_path: Path) -> None:
+    forged = tiering_forgeries()
+    run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
+    refused = {violation.key: event_of(violation).id for violation in check_traces(run).anomalies}
+    assert refused == {each.name: each.behaviour.entries[-1].id for each in forged}

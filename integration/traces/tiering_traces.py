@@ -1,0 +1,423 @@
+"""Small hand-written traces of what nodes do with the archive: valid ones, for tests to take apart.
+
+A `TraceBuilder` builds the behaviour of one path, event by event. It fills in what an event must record about the past,
+so that a test states only what matters to it. A test can override any field, and so write a false trace.
+spec/tiering/Tiering.tla defines the events. The register's part is as short as possible: n1 claims, and proposes again
+without a prepare.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from integration.traces.recombination import LATER, Behaviour, TraceEntry
+
+NODES: Final = ("n1", "n2", "n3")
+AFTER_RESTART: Final = 50
+"""Incarnations after a restart are numbered from here: no real run that is combined with the traces gets that far.
+Events before a restart are placed before those of real runs and events after it behind them, so that causes agree with
+each node's own order."""
+WRITE_QUORUM: Final = 2
+LIFETIME_MS: Final = 1_000_000
+A: Final = "a" * 32
+B: Final = "b" * 32
+FOREIGN: Final = "c" * 32
+
+
+@dataclass(slots=True)
+class Node:
+    """What one node has on its disk, and its last probe of the archive."""
+
+    promised: Any = None
+    accepted: Any = None
+    generation: int = 0
+    etag: str | None = None
+    deleted: bool = False
+    versions: tuple[int, ...] = ()
+    archived: int = 0
+    finalized: bool = False
+    incarnation: int = 1
+    head: dict[str, Any] | None = None
+    """From its last probe: the head that was read, and the object that was found."""
+
+
+class TraceBuilder:
+    """One path. Every method adds events, and returns the last one, so that it can be a cause of others."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.entries: list[TraceEntry] = []
+        self.nodes = {name: Node() for name in NODES}
+        self._generation = 0
+        self._round = 0
+        self._reads = 0
+        self._restarts = 0
+        self._is_forgotten = False
+        self._chosen: Any = None
+        self._head: dict[str, Any] = {"generation": 0, "etag": None, "deleted": False, "versions": []}
+
+    def behaviour(self) -> Behaviour:
+        return Behaviour(self.path, self.entries)
+
+    def add(self, node: str, kind: str, *causes: TraceEntry, **fields: Any) -> TraceEntry:
+        """Add any event."""
+        place = len(self.entries) + (100 * self._restarts * LATER if self._restarts else -LATER)
+        entry = TraceEntry(place, node, self.nodes[node].incarnation, kind, fields, list(causes))
+        self.entries.append(entry)
+        return entry
+
+    # -- the register --------------------------------------------------------------------------------------------------
+
+    def write(self, etag: str | None, *, versioned: bool = False, on: tuple[str, ...] = NODES) -> TraceEntry:
+        """n1 writes an object with this etag, or deletes it (None); `on` accept; returns the acknowledgement."""
+        is_put = etag is not None
+        versions = list(self._head["versions"]) if versioned else []
+        if is_put:
+            versions.append(self._generation + 1 if versioned else 0)
+        self._generation += 1
+        head = {"generation": self._generation, "etag": etag, "deleted": not is_put, "versions": versions}
+        return self._agree("put" if is_put else "delete", "applied", head, versioned, on)
+
+    def read_of_nothing(self) -> TraceEntry:
+        """n1 gets a quorum to agree that there is no head."""
+        return self._agree("read", "unchanged", dict(self._head), False, NODES)
+
+    def _agree(
+        self, operation: str, outcome: str, head: dict[str, Any], versioned: bool, on: tuple[str, ...]
+    ) -> TraceEntry:
+        if self._is_forgotten:
+            self._prepare()
+        ballot, following = [self._round, "n1"], [self._round + 1, "n1"]
+        change: dict[str, Any] = {
+            "ballot": ballot,
+            "next": following,
+            "operation": operation,
+            "condition": "none",
+            "condition_etag": None,
+            "condition_generation": 0,
+            "write_id": None if operation == "read" else f"w{self._round}",
+            "versioned": versioned,
+            "version": 0,
+            "size_bytes": 1 if operation == "put" else 0,
+            "outcome": outcome,
+            **head,
+        }
+        write_id = change["write_id"]
+        if self._round == 0:
+            proposal = self.add("n1", "Claim", **change, **group(), **self._was("n1"))
+            self._accepted("n1", ballot, following, head)
+            accepts = [proposal]
+        else:
+            counted = self._accepts[:WRITE_QUORUM]
+            names = [cause.node for cause in counted]
+            was = self._head["generation"]
+            proposal = self.add("n1", "Propose", *counted, **change, counted=names, was_generation=was)
+            accepts = []
+        for node in on:
+            if self._round or node != "n1":
+                fields = {"ballot": ballot, "next": following, **head, "write_id": write_id}
+                accepts.append(self.add(node, "Accept", proposal, **fields, **self._was(node)))
+                self._accepted(node, ballot, following, head)
+        self._round += 1
+        self._accepts, self._chosen, self._head = accepts, ballot, head
+        names = [accept.node for accept in accepts]
+        generation = head["generation"]
+        return self.add(
+            "n1", "Acknowledge", *accepts, ballot=ballot, counted=names, generation=generation, outcome=outcome
+        )
+
+    def _prepare(self) -> None:
+        """Prepare again: after a restart, the coordinator no longer has its promises."""
+        self._round += 1
+        self._is_forgotten = False
+        prepare = self.add("n1", "Prepare", ballot=[self._round, "n1"], **group())
+        self._accepts = self.promise(prepare, NODES[:WRITE_QUORUM])
+
+    def promise(self, prepare: TraceEntry, by: Sequence[str]) -> list[TraceEntry]:
+        ballot = prepare.fields["ballot"]
+        promises = [self.add(node, "Promise", prepare, ballot=ballot, **self._was(node)) for node in by]
+        for node in by:
+            self.nodes[node].promised = ballot
+        return promises
+
+    def read(self, node: str) -> TraceEntry:
+        """A quorum read, which finds the newest head."""
+        self._reads += 1
+        name = f"r{self._reads}"
+        reports = [
+            self.add(replica, "Report", read=name, **self._was(replica))
+            for replica, at in self.nodes.items()
+            if at.accepted == self._chosen
+        ][:WRITE_QUORUM]
+        counted = [report.node for report in reports]
+        generation = self._head["generation"]
+        fields = {"read": name, "counted": counted, "accepted": self._chosen, "generation": generation}
+        return self.add(node, "Read", *reports, **fields, **group())
+
+    def collect(self, node: str, **instead: Any) -> TraceEntry:
+        """The node asks all replicas, and forgets the deleted path; their reports may be out of date by then."""
+        self._reads += 1
+        name = f"r{self._reads}"
+        reports = [self.add(replica, "Report", read=name, **self._was(replica)) for replica in NODES]
+        fields = {"read": name, "counted": list(NODES), "is_tiered": True, **self._was(node), **self._record(node)}
+        at = self.nodes[node]
+        at.accepted, at.generation, at.etag, at.deleted, at.versions = None, 0, None, False, ()
+        at.archived, at.finalized = 0, False
+        return self.add(node, "Collect", *reports, **{**fields, **instead})
+
+    def _was(self, node: str) -> dict[str, Any]:
+        at = self.nodes[node]
+        return {"was_promised": at.promised, "was_accepted": at.accepted, "was_generation": at.generation}
+
+    def _accepted(self, node: str, ballot: Any, following: Any, head: dict[str, Any]) -> None:
+        at = self.nodes[node]
+        at.promised, at.accepted = following, ballot
+        at.generation, at.etag, at.deleted = head["generation"], head["etag"], head["deleted"]
+        at.versions = tuple(head["versions"])
+
+    def restart(self) -> TraceEntry:
+        """All processes die, and the next ones record what they read from disk."""
+        self._restarts += 1
+        self._is_forgotten = True
+        first, *_ = [self._restart(node) for node in NODES]
+        return first
+
+    def _restart(self, node: str) -> TraceEntry:
+        at = self.nodes[node]
+        at.incarnation = AFTER_RESTART + self._restarts
+        at.head = None
+        return self.add(
+            node,
+            "Restart",
+            promised=at.promised,
+            accepted=at.accepted,
+            generation=at.generation,
+            etag=at.etag,
+            deleted=at.deleted,
+            versions=list(at.versions),
+            archived=at.archived,
+            finalized=at.finalized,
+        )
+
+    # -- the archive ---------------------------------------------------------------------------------------------------
+
+    def probe(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None, **instead: Any) -> TraceEntry:
+        """Look up the newest head, as this read or acknowledgement has it, in the archive. It finds what a Ship wrote,
+        an object from outside with this etag, or nothing.
+        """
+        fields = {"accepted": self._chosen, "generation": self._head["generation"], "deleted": self._head["deleted"]}
+        causes = [head]
+        if isinstance(found, TraceEntry):
+            causes.append(found)
+            fields |= {"found_present": True, "found_generation": found.fields["generation"]}
+            fields["found_etag"] = found.fields["etag"]
+        else:
+            fields |= {"found_present": found is not None, "found_generation": 0, "found_etag": found}
+        fields |= instead
+        self.nodes[node].head = {**fields, "etag": self._head["etag"]}
+        return self.add(node, "Probe", *causes, **fields)
+
+    def ship(self, node: str, probe: TraceEntry, **instead: Any) -> TraceEntry:
+        """Send the head of that probe, to replace what the probe found."""
+        seen = self.nodes[node].head or {}
+        names = ("generation", "deleted", "etag", "found_present", "found_generation")
+        fields = {name: seen.get(name) for name in names}
+        fields["condition"] = "etag_is" if fields["found_present"] else "absent"
+        fields["condition_etag"] = seen.get("found_etag")
+        fields |= {"waited_ms": LIFETIME_MS // 2, "request_lifetime_ms": LIFETIME_MS}
+        return self.add(node, "Ship", probe, **{**fields, **instead})
+
+    def request(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None) -> TraceEntry:
+        """Probe, then ship; return the Ship."""
+        return self.ship(node, self.probe(node, head, found))
+
+    def shipped(self, ship: TraceEntry, **instead: Any) -> TraceEntry:
+        return self.add(ship.node, "Shipped", ship, **{"generation": ship.fields["generation"], **instead})
+
+    def confirm(self, node: str, why: TraceEntry, **instead: Any) -> TraceEntry:
+        """Confirm by a response, by a probe, or by another node's message, depending on the kind of cause."""
+        by = {"Shipped": "ship", "Probe": "probe"}.get(why.kind, "learned")
+        generation = why.fields["generation"]
+        finalized = why.kind == "Finalize" or (why.fields["is_finalized"] if why.kind == "Confirm" else generation == 1)
+        fields = {"generation": generation, "by": by, "is_finalized": finalized, **self._record(node), **instead}
+        at = self.nodes[node]
+        at.archived, at.finalized = fields["generation"], fields["is_finalized"]
+        return self.add(node, "Confirm", why, **fields)
+
+    def finalize(self, node: str, probe: TraceEntry, **instead: Any) -> TraceEntry:
+        fields = {"generation": self.nodes[node].archived, "waited_ms": LIFETIME_MS, "request_lifetime_ms": LIFETIME_MS}
+        fields |= {**self._record(node), **instead}
+        self.nodes[node].finalized = True
+        return self.add(node, "Finalize", probe, **fields)
+
+    def invalidate(self, node: str, probe: TraceEntry) -> TraceEntry:
+        record = self._record(node)
+        self.nodes[node].archived, self.nodes[node].finalized = 0, False
+        return self.add(node, "Invalidate", probe, **record)
+
+    def evict(self, node: str, **instead: Any) -> TraceEntry:
+        generation = self.nodes[node].generation
+        fields = {"generation": generation, "is_uploading": False, "was_generation": generation, **self._record(node)}
+        return self.add(node, "Evict", **{**fields, **instead})
+
+    def respond(self, acknowledge: TraceEntry, known: TraceEntry, **instead: Any) -> TraceEntry:
+        fields = {"generation": acknowledge.fields["generation"], **instead}
+        return self.add(acknowledge.node, "Respond", acknowledge, known, **fields)
+
+    def archive(
+        self, head: TraceEntry, found: TraceEntry | str | None = None, node: str = "n1"
+    ) -> tuple[TraceEntry, TraceEntry]:
+        """Probe, ship, get the response, and record it; return the Ship and the Confirm."""
+        ship = self.request(node, head, found)
+        return ship, self.confirm(node, self.shipped(ship))
+
+    def _record(self, node: str) -> dict[str, Any]:
+        at = self.nodes[node]
+        return {"was_archived": at.archived, "was_finalized": at.finalized}
+
+
+def group() -> dict[str, Any]:
+    """The replica set, as fields of an event."""
+    return {"replicas": list(NODES), "preferred": "n1", "write_quorum": WRITE_QUORUM}
+
+
+# -- the valid ones ---------------------------------------------------------------------------------------------------
+
+
+def tiering_traces() -> list[TraceBuilder]:
+    """What may happen to a path that is archived."""
+    return [script(TraceBuilder(script.__name__.replace("_", " "))) for script in _VALID]
+
+
+def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
+    """The first generation is finalized at once, the second after a while; one node learns of it late."""
+    first = trace.write(A)
+    ship, confirm = trace.archive(first)
+    shipped = confirm.causes[0]
+    trace.respond(first, shipped)
+    trace.confirm("n2", confirm)
+    trace.confirm("n3", confirm)
+    for node in NODES:
+        trace.evict(node)
+    second = trace.write(B)
+    ship, confirm = trace.archive(second, ship)
+    trace.respond(second, confirm.causes[0])
+    trace.confirm("n2", confirm)
+    finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1"), ship))
+    trace.confirm("n2", finalize)
+    last = trace.confirm("n3", finalize)
+    trace.evict("n3")
+    trace.evict("n1")
+    trace.restart()
+    assert last.fields["is_finalized"]
+    return trace
+
+
+def deleted_in_the_end(trace: TraceBuilder) -> TraceBuilder:
+    ship, _ = trace.archive(trace.write(A))
+    deleted = trace.write(None)
+    _, confirm = trace.archive(deleted, ship)
+    trace.respond(deleted, confirm.causes[0])
+    finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1")))
+    trace.confirm("n3", finalize)
+    trace.restart()
+    return trace
+
+
+def deleted_and_forgotten(trace: TraceBuilder) -> TraceBuilder:
+    """Each node forgets once it knows that the deletion is permanent; a later write begins a new record."""
+    ship, _ = trace.archive(trace.write(A))
+    _, confirm = trace.archive(trace.write(None), ship)
+    trace.confirm("n2", confirm)
+    finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1")))
+    trace.collect("n1")
+    trace.confirm("n2", finalize)
+    trace.confirm("n3", finalize)
+    trace.collect("n3")
+    trace.collect("n2")
+    ship, confirm = trace.archive(trace.write(A))
+    for node in ("n2", "n3"):
+        trace.confirm(node, confirm)
+    trace.finalize("n1", trace.probe("n1", trace.read("n1"), ship))
+    trace.evict("n1")
+    trace.restart()
+    return trace
+
+
+def deleted_and_forgotten_where_there_is_no_archive(trace: TraceBuilder) -> TraceBuilder:
+    trace.write(A)
+    trace.write(None)
+    for node in NODES:
+        trace.collect(node, is_tiered=False)
+    return trace
+
+
+def response_lost(trace: TraceBuilder) -> TraceBuilder:
+    """A node that gets no response probes again; another node that probes finds out too."""
+    first = trace.write(A)
+    ship = trace.request("n1", first)
+    probe = trace.probe("n1", trace.read("n1"), ship)
+    trace.respond(first, probe)
+    trace.confirm("n1", probe)
+    trace.confirm("n2", trace.probe("n2", trace.read("n2"), ship))
+    trace.evict("n2")
+    return trace
+
+
+def same_bytes_again(trace: TraceBuilder) -> TraceBuilder:
+    """A, B, A: the late request for B takes effect. Nothing was evicted, so the last A is shipped again."""
+    first, _ = trace.archive(trace.write(A))
+    second = trace.write(B)
+    late = trace.request("n2", trace.read("n2"), first)
+    third, confirm = trace.archive(trace.write(A), first)
+    trace.confirm("n3", confirm)
+    probe = trace.probe("n1", trace.read("n1"), late)
+    trace.invalidate("n1", probe)
+    again = trace.ship("n1", probe)
+    trace.confirm("n1", trace.shipped(again))
+    trace.finalize("n1", trace.probe("n1", trace.read("n1"), again))
+    trace.evict("n1")
+    trace.finalize("n3", trace.probe("n3", trace.read("n3"), again))
+    assert second.fields["generation"] == 2 and third.fields["generation"] == 3
+    return trace
+
+
+def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
+    """A finalized object is deleted from outside, and is shipped again. One put there from outside is replaced."""
+    first = trace.write(A)
+    trace.archive(first, FOREIGN)
+    probe = trace.probe("n1", trace.read("n1"))
+    trace.invalidate("n1", probe)
+    ship = trace.ship("n1", probe)
+    trace.restart()
+    probe = trace.probe("n1", trace.read("n1"), ship)
+    trace.confirm("n1", probe)
+    trace.write(B)
+    trace.request("n1", trace.read("n1"), ship)
+    trace.restart()
+    return trace
+
+
+def a_stranger_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder:
+    ship, _ = trace.archive(trace.write(A))
+    deleted = trace.write(None)
+    probe = trace.probe("n1", deleted, FOREIGN)
+    sent = trace.ship("n1", probe)
+    trace.confirm("n1", trace.shipped(sent))
+    probe = trace.probe("n1", trace.read("n1"), ship)
+    trace.invalidate("n1", probe)
+    trace.ship("n1", probe)
+    trace.confirm("n1", trace.probe("n1", trace.read("n1")))
+    return trace
+
+
+_VALID: Final = (
+    written_confirmed_and_evicted,
+    deleted_in_the_end,
+    deleted_and_forgotten,
+    deleted_and_forgotten_where_there_is_no_archive,
+    response_lost,
+    same_bytes_again,
+    taken_away_from_outside,
+    a_stranger_replaces_what_is_deleted,
+)

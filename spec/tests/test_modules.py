@@ -1,0 +1,68 @@
+"""The parser has nothing to say against any module of our specs, not even a warning."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from checker.cli.model import SPECS
+from checker.modelcheck.model import module_folders
+from checker.replay.trace_data import data_module
+from checker.tla import tlc
+from checker.tla.libraries import write_modules
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.pack import Packer
+
+pytestmark = pytest.mark.gate
+
+SILENT = ("Parsing file ", "Semantic processing of module ", "****** SANY2")
+TRACE_ENDS = """---- MODULE TraceEnds ----
+EXTENDS Integers, Sequences, TLC
+PairBase == 4
+Size_node == 3
+StatesMax == 1
+Ends == <<>>
+====
+"""
+
+
+def write_generated_modules(folder: Path) -> None:
+    """TraceData and TraceEnds, which the checker makes for each run: here for one in which nothing happened."""
+    start = {"node": "n1", "incarnation": 1, "seq": 1, "time_ms": 1, "event": "Start"}
+    (folder / "traces").mkdir()
+    (folder / "traces/n1.1.ndjson").write_text(
+        json.dumps({**start, "schema": 1, "cluster_id": "c", "nodes": ["n1"]}) + "\n"
+    )
+    manifest = manifests.read(SPECS / "membership/manifest.toml")  # it has the events of the register, too
+    (folder / "TraceData.tla").write_text("".join(data_module(Packer(manifest, load(folder, manifest)), [])))
+    (folder / "TraceEnds.tla").write_text(TRACE_ENDS)
+
+
+def parse(folder: Path, modules: list[Path]) -> list[str]:
+    """What the parser says about these modules, except which ones it reads."""
+    tool = tlc.locate()
+    command = [str(tool.java), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", f"-Djava.io.tmpdir={folder}"]
+    command += [f"-DTLA-Library={folder}", "-cp", str(tool.jar), "tla2sany.SANY", *(str(path) for path in modules)]
+    done = subprocess.run(command, cwd=modules[0].parent, capture_output=True, text=True, timeout=120)
+    assert all(f"Semantic processing of module {path.stem}\n" in done.stdout for path in modules), done.stdout
+    return [line for line in (done.stdout + done.stderr).splitlines() if line and not line.startswith(SILENT)]
+
+
+def test_every_module_parses_without_a_warning(tmp_path: Path) -> None:
+    write_generated_modules(tmp_path)
+    assert parse(tmp_path, sorted(write_modules(module_folders(SPECS), tmp_path / "specs").iterdir())) == []
+
+
+def test_modules_and_models_fit_into_120_columns_and_their_comment_boxes_into_100() -> None:
+    for path in (*SPECS.rglob("*.tla"), *SPECS.rglob("*.cfg")):
+        lines = path.read_text().splitlines()
+        assert [line for line in lines if len(line) > (100 if line.startswith("(*") else 120)] == [], path.name
+
+
+def test_the_parser_warns_of_a_name_that_two_modules_define(tmp_path: Path) -> None:
+    for name in ("A", "B"):
+        (tmp_path / f"{name}.tla").write_text(f"---- MODULE {name} ----\nBoth == {name!r}\n====\n".replace("'", '"'))
+    (tmp_path / "C.tla").write_text("---- MODULE C ----\nEXTENDS A, B\n====\n")
+    assert any("Both" in line for line in parse(tmp_path, [tmp_path / "C.tla"]))
