@@ -32,7 +32,7 @@ def test_a_model_holds_with_the_promised_number_of_states(bounded: model.Bounded
 
 @pytest.mark.gate
 @pytest.mark.parametrize(
-    ("suite", "spec mutant"),
+    ("suite", "mutant"),
     [
         pytest.param(suite, mutant, id=f"{spec}-{mutant.name}")
         for spec, suite in SUITES.items()

@@ -24,7 +24,7 @@ from checker.tests.amberio.register_histories import (
 from checker.tests.support import witness_ids
 from checker.trace import manifest as manifests
 
-REGISTER = manifests.read(Path(__file__).parents[4] / "spec/register/manifest.toml")
+REGISTER = manifests.read(Path(__file__).parents[3] / "spec/register/manifest.toml")
 
 
 # -- properties -------------------------------------------------------------------------------------------------------

@@ -9,7 +9,7 @@ from checker.tla import tla_source as source
 from checker.tla.tla_value import Function, Set, Text, parse, parse_shape, show
 from checker.trace import manifest as manifests
 
-SPECS = Path(__file__).parents[4] / "spec"
+SPECS = Path(__file__).parents[3] / "spec"
 MODULE = """---- MODULE Sample ----
 EXTENDS Integers,
         Other

@@ -192,7 +192,7 @@ def test_a_total_order_has_no_other_linear_extension(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 def test_the_example_in_the_documents_is_accepted(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[4] / "docs/reference/manifests.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/manifests.md").read_text()
     for language in ("json", "toml"):
         (tmp_path / language).write_text(re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)[0])
     assert verify(tmp_path / "json", Options(tmp_path / "toml", libraries=(RELAY,))).status == "accepted"
@@ -200,6 +200,6 @@ def test_the_example_in_the_documents_is_accepted(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["etcd-raft", "ccf"])
 def test_the_manifests_for_other_peoples_specs_are_valid_and_ask_for_a_checkout(name: str) -> None:
-    manifest = manifests.read(Path(__file__).parents[4] / "examples" / name / "manifest.toml")
+    manifest = manifests.read(Path(__file__).parents[3] / "examples" / name / "manifest.toml")
     with pytest.raises(CannotCheck, match="name its folder with --library"):
         driver_of(manifest)

@@ -11,7 +11,7 @@ from checker.errors import CannotCheck
 from checker.tests.conftest import TOY, LockRun
 from checker.trace import manifest as manifests
 
-SPECS = Path(__file__).parents[4] / "spec"
+SPECS = Path(__file__).parents[3] / "spec"
 
 
 @pytest.mark.parametrize(
