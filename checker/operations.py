@@ -88,6 +88,8 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
     detail: str = ""
     took_effect: bool = True
     overlapping: int | None = None
+    held_s: float = 0.0
+    """How long it lasted until its healing began, if the runner could extend it; otherwise 0."""
 
     def __str__(self) -> str:
         targets = self.nodes or map("→".join, self.links)

@@ -1,1 +1,1 @@
-"""The examples are installed as the data package `amberio_examples`, where `tracegen system NAME` finds them."""
+"""The examples are installed as the data package `amberio_examples`, where `tracegen run --system NAME` finds them."""

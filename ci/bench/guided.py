@@ -16,9 +16,9 @@ from typing import Annotated
 import typer
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
 from tracegen.search.guidance import Guide
 from tracegen.systems.amberio.generator.base import draw
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.reached import Reached
@@ -50,7 +50,7 @@ class Curve:
         return firsts[count - 1] if len(firsts) >= count else None
 
 
-def run(scenario: Scenario, seed: int, run_paths: RunPaths) -> tuple[frozenset[Reached], int]:
+def run(scenario: AmberioScenario, seed: int, run_paths: RunPaths) -> tuple[frozenset[Reached], int]:
     """What one run reached, and how many operations it had."""
     shutil.rmtree(run_paths.root, ignore_errors=True)
     report = simulate(scenario, seed, run_paths)

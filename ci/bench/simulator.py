@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
 from tracegen.search.seeds import SeedSearch
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.targets.case import Case

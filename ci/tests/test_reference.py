@@ -14,8 +14,8 @@ import tracegen.cli.main
 from checker.cli.program import ExitCodes
 from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.node_config import Site, node_config
+from tracegen.systems.amberio.scenario import ClusterShape
 
 
 @pytest.mark.parametrize("name", GENERATED)

@@ -1,4 +1,4 @@
-"""The plug-in for node.rs: `tracegen system consensus`, and with the planted bug `--set bug=forget-vote`."""
+"""The plug-in for node.rs: `tracegen run --system consensus`, and with the planted bug `--set bug=forget-vote`."""
 
 import json
 import shutil
@@ -10,25 +10,25 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from tracegen.clients.generators import GENERATORS
 from tracegen.core.errors import HarnessError
-from tracegen.core.system import Call, Client, Node, Refused, System
-from tracegen.systems.workloads import WORKLOADS, Session
+from tracegen.core.system import Call, Client, ClientSession, Node, Refused, System
 
 BUGS = ("none", "forget-vote")
 THINK_S = 0.5
 TIMEOUT_S = 2.0
 
 
-def slowly(session: Session) -> None:
+def slowly(session: ClientSession) -> None:
     """Every state of the spec contains the logs, so TLC's time grows with the square of the number of operations."""
-    WORKLOADS["register"].step(session)
+    GENERATORS["register"].step(session)
     time.sleep(THINK_S)
 
 
 class Consensus(System):
     """Three nodes. The program is compiled for each run, before the first node starts."""
 
-    workloads = (replace(WORKLOADS["register"], step=slowly),)
+    workloads = (replace(GENERATORS["register"], step=slowly),)
     faults = ("kill", "kill_all", "pause", "partition")
     options: Mapping[str, str] = {"bug": "none"}
     manifest = "manifest.toml"

@@ -15,10 +15,10 @@ from typing import Any
 
 from pg8000.native import Connection, DatabaseError
 
-from tracegen.core.errors import HarnessError
-from tracegen.core.system import Call, Client, Node, NoEffect, Refused, System
-from tracegen.systems.control import Control
-from tracegen.systems.workloads import WORKLOADS, Session
+from tracegen.clients.generators import GENERATORS
+from tracegen.core.control import Control
+from tracegen.core.errors import HarnessError, NoEffect
+from tracegen.core.system import Call, Client, ClientSession, Node, Refused, System
 
 MODEL = "append:strict-serializable"  # plain serializability allows reads from before an acknowledged commit
 TIMEOUT_S = 2.0
@@ -31,7 +31,7 @@ READ = "SELECT items FROM lists WHERE key = :key"
 APPEND = "INSERT INTO lists VALUES (:key, :items) ON CONFLICT (key) DO UPDATE SET items = lists.items || excluded.items"
 
 
-def read_back(session: Session) -> None:
+def read_back(session: ClientSession) -> None:
     """Each client has a list of its own, and reads it after each append, to learn what became of that."""
     key = session.key(session.memory.setdefault("list", f"own{session.unique()}"))
     session.invoke("txn", argument=[["append", key, session.unique()]])
@@ -40,7 +40,7 @@ def read_back(session: Session) -> None:
 
 class PostgreSQL(System):
     nodes = ("n1", "n2")
-    workloads = (MODEL, replace(WORKLOADS["append"], name="read-back", model=MODEL, step=read_back))
+    workloads = (MODEL, replace(GENERATORS["append"], name="read-back", model=MODEL, step=read_back))
     faults = ("failover", "kill", "pause", "partition")
     options = {name: values[0] for name, values in CHOICES.items()}
     user = "postgres"  # it refuses to run as root

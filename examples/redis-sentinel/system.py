@@ -8,8 +8,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from tracegen.core.control import Control
 from tracegen.core.system import Call, Client, Node, Refused, System
-from tracegen.systems.control import Control
 
 NAME = "tested"
 TIMEOUT_S = 1.0

@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 
@@ -40,7 +39,9 @@ def test_what_hung_on_its_way_to_the_archive_is_not_sent_when_others_rely_on_its
 ) -> None:
     hanging = FaultSpec("archive_down", at_s=0.4, for_s=4.0, target="n1", how="stall")
     shape, archive = ClusterShape(5, 3, 2), ArchiveShape(kind="s3", mode="write_through", request_lifetime_s=1.0)
-    scenario = Scenario("late", "says", "tests", 8.0, 1, shape, Workload(), (hanging,), Path("late.toml"))
+    scenario = AmberioScenario(
+        "late", "says", "tests", 8.0, 1, shape, LoadShape(), faults=(hanging,), path=Path("late.toml")
+    )
     scenario = replace(scenario, archive=archive, operations=(*puts, *DELETES))
     report = simulate(scenario, seed, RunPaths(tmp_path / "run"))
     assert report.problems == []

@@ -19,10 +19,11 @@ from tracegen.backends.disk.power import powered_disk
 from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
+from tracegen.runner.run import record
 from tracegen.systems.amberio.targets.volumes import MANIFEST
+from tracegen.systems.block.device import BlockServer, Plan, requests_of
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
-from tracegen.systems.block.run import Plan, Run
 
 pytestmark = pytest.mark.deep
 
@@ -83,16 +84,21 @@ def test_a_volume_keeps_its_promises_and_its_trace_is_a_behaviour_of_the_spec(tm
     waiting = [faults.cut_the_gateway_off, faults.deliver_what_was_held_back, faults.kill_another_node]
     waiting += [faults.cut_all_power, faults.kill_the_gateway]
     plan = Plan(rounds=len(waiting), requests=80, blocks=32, timeout_s=180)
-    run = Run(plan, lambda: NbdDevice.connect(nodes.nbd("disk", faults.gateway)), lambda: waiting.pop(0)())
 
     async def execute() -> None:
         async with AsyncExitStack() as stack:
             await faults.start(stack)
             await asyncio.to_thread(nodes.ask_as, "root", "PUT", "/_admin/v1/volumes/disk?size_bytes=1048576", b"")
-            await run.execute()
+            loop = asyncio.get_running_loop()
+            system = BlockServer(
+                plan,
+                lambda: NbdDevice.connect(nodes.nbd("disk", faults.gateway)),
+                lambda: asyncio.run_coroutine_threadsafe(waiting.pop(0)(), loop).result(),
+            )
+            await record(system, system.scenario, RunPaths(tmp_path / "clients"))
 
     asyncio.run(execute())
-    run.load.save(directory / "history.ndjson")
+    RunPaths(tmp_path / "clients").history.rename(directory / "history.ndjson")
     (directory / "run.json").write_text(json.dumps({"manifest": MANIFEST}))
     verdict = verify(directory, Options(jvms=1))
     assert verdict.status == "accepted" and verdict.replay.canary and verdict.events > 500, verdict
@@ -102,13 +108,14 @@ def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None
     need("iscsi-ls=libiscsi-bin")
     nodes = BlockNodes(tmp_path, 1)
 
-    async def crash() -> None:
+    def crash() -> None:
         nodes.kill("n1")
         nodes.start()
 
-    run = Run(Plan(rounds=2, timeout_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
+    run_paths = RunPaths(tmp_path / "run")
+    system = BlockServer(Plan(rounds=2, timeout_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
     with running(nodes):
         nodes.do("volumes create disk 1G")
-        asyncio.run(run.execute())
-    assert find_anomalies(run.load.history, {*VOLUME_GUARANTEES, Guarantee.WRITE_THROUGH}) == []
-    assert {each.kind for each in run.load.history if each.return_us} == {"read", "write", "flush", "trim"}
+        asyncio.run(record(system, system.scenario, run_paths))
+    assert find_anomalies(requests_of(run_paths), {*VOLUME_GUARANTEES, Guarantee.WRITE_THROUGH}) == []
+    assert {each.kind for each in requests_of(run_paths) if each.return_us} == {"read", "write", "flush", "trim"}

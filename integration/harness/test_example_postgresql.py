@@ -9,10 +9,9 @@ import pytest
 from integration.support.packages import need
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, run_system
+from tracegen.systems.tests.support import run_system
 
 pytestmark = pytest.mark.deep
-ONE_FAILOVER = Settings(faults=("failover",), seconds=0, fault_s=1, rate_per_s=100)
 
 
 @pytest.fixture
@@ -25,10 +24,12 @@ def run_paths() -> Iterator[RunPaths]:
 
 
 def test_a_failover_to_a_synchronous_standby_keeps_transactions_strictly_serializable(run_paths: RunPaths) -> None:
-    verdict = run_system(load("postgresql"), ONE_FAILOVER, run_paths)
+    verdict = run_system(load("postgresql"), run_paths, faults=("failover",), fault_s=1, rate_per_s=100)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 
 def test_a_failover_to_an_asynchronous_standby_loses_acknowledged_commits(run_paths: RunPaths) -> None:
-    verdict = run_system(load("postgresql", {"replication": "async"}), ONE_FAILOVER, run_paths)
+    verdict = run_system(
+        load("postgresql", {"replication": "async"}), run_paths, faults=("failover",), fault_s=1, rate_per_s=100
+    )
     assert (verdict.status, verdict.reasons) == ("refused", [])

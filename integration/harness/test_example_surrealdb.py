@@ -12,12 +12,11 @@ from pathlib import Path
 import pytest
 
 from integration.support.clients import installed
+from tracegen.core.control import Control
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.system import System
-from tracegen.systems.control import Control
+from tracegen.core.system import ClientSession, Generator, System
 from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, run_system
-from tracegen.systems.workloads import Session, Workload
+from tracegen.systems.tests.support import run_system
 
 pytestmark = pytest.mark.deep
 
@@ -30,7 +29,7 @@ def system() -> System:
 def test_two_commits_on_the_same_state_are_refused(system: System, tmp_path: Path) -> None:
     commits: Counter[str] = Counter()
 
-    def update(session: Session) -> None:
+    def update(session: ClientSession) -> None:
         key = session.key()
         done = session.invoke("txn", "", [["read", key, None], ["append", key, session.unique()]])
         if done.outcome == "ok":
@@ -40,18 +39,17 @@ def test_two_commits_on_the_same_state_are_refused(system: System, tmp_path: Pat
         control.until("two commits that read the same list", lambda: max(commits.values()) > 1)
         return "nothing was broken"
 
-    system.workloads = [Workload("updates", "append:snapshot-isolation", update)]
+    system.workloads = [Generator("updates", "append:snapshot-isolation", update)]
     system.ready_s = 300
     system.own_faults = lambda: {"wait": wait}
-    settings = Settings(faults=["wait"], seconds=0, fault_s=0.1, clients=16, rate_per_s=5000)
-    verdict = run_system(system, settings, RunPaths(tmp_path))
+    verdict = run_system(system, RunPaths(tmp_path), faults=["wait"], fault_s=0.1, count=16, rate_per_s=5000)
     assert {"lost-update", "incompatible-order"} & verdict.check("history").anomaly_counts.keys(), verdict.reasons
 
 
 def test_a_single_client_is_accepted(system: System, tmp_path: Path) -> None:
     # Longer than any stall, so that no abandoned transaction runs beside the next one.
     system.options = {**system.options, "timeout_s": "60"}
-    verdict = run_system(system, Settings(faults=["pause"], fault_s=0.5, seconds=0, clients=1), RunPaths(tmp_path))
+    verdict = run_system(system, RunPaths(tmp_path), faults=["pause"], fault_s=0.5, count=1)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
 
 

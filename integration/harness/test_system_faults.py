@@ -13,16 +13,16 @@ import pytest
 from checker.history import read_history
 from integration.support.packages import need
 from tracegen.backends.docker.engine import Mark, connect, left_by
+from tracegen.backends.process import ProcessCluster
 from tracegen.backends.tests.engine import need_engine
+from tracegen.clients.generators import GENERATORS
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.system import Address, Node, System
-from tracegen.systems import faults
-from tracegen.systems.cluster import running
-from tracegen.systems.command import TOY
-from tracegen.systems.faults import KINDS, Injector
-from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, run_system
-from tracegen.systems.workloads import WORKLOADS, Session
+from tracegen.core.system import Address, ClientSession, Node, System
+from tracegen.faults.registry import PRESETS
+from tracegen.runner import schedules
+from tracegen.systems.amberio.tests.stub import running
+from tracegen.systems.loading import TOY, load
+from tracegen.systems.tests.support import run_system
 
 pytestmark = pytest.mark.gate
 
@@ -76,14 +76,14 @@ def state(pid: str) -> str:
 def test_a_cut_link_stops_exactly_its_source_although_all_use_the_same_address(tmp_path: Path) -> None:
     async def check() -> None:
         system = Relays("relays", tmp_path, {})
-        async with running(system, RunPaths(tmp_path), ()) as cluster:
+        async with running(ProcessCluster(system, RunPaths(tmp_path))) as cluster:
             proxies = {name: node.advertised["client"] for name, node in system.cluster.items()}
             links = list(itertools.permutations(cluster.nodes, 2))
             for link in links:
                 cluster.wire(*link).cut()
                 assert [(a, b) for a, b in links if not await ask(system.cluster[a].address, proxies[b].port)] == [link]
                 assert await ask(proxies[link[1]]), "a client is never cut off"
-                await cluster.repair()
+                cluster.open_links(link)
 
     asyncio.run(check())
 
@@ -91,7 +91,7 @@ def test_a_cut_link_stops_exactly_its_source_although_all_use_the_same_address(t
 def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) -> None:
     async def check() -> None:
         system = Relays("relays", tmp_path, {})
-        async with running(system, RunPaths(tmp_path), ()) as cluster, asyncio.timeout(WAIT_S):
+        async with running(ProcessCluster(system, RunPaths(tmp_path))) as cluster, asyncio.timeout(WAIT_S):
             pid = await ask(system.cluster["n1"].address)
             cluster.pause("n1")
             while state(pid) != "T":  # noqa: ASYNC110
@@ -106,18 +106,6 @@ def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) ->
     asyncio.run(check())
 
 
-def test_faults_in_the_background_are_repaired_when_the_load_ends(tmp_path: Path) -> None:
-    async def check() -> None:
-        async with running(Relays("relays", tmp_path, {}), RunPaths(tmp_path), ["kill"]) as cluster:
-            begun = asyncio.Event()
-            async with Injector(cluster, ["kill"], 1, 0.1, notify=lambda _: begun.set()).in_background() as injected:
-                await begun.wait()
-            assert [fault.took_effect for fault in injected] == [True]
-            assert {cluster.state(node) for node in cluster.nodes} == {"running"}
-
-    asyncio.run(check())
-
-
 @needs_fuse
 @pytest.mark.parametrize(
     "place",
@@ -127,7 +115,7 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
     place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     need("faketime")
-    monkeypatch.setattr(faults, "ATTEMPTS", 30)  # faults this short may miss on a busy machine
+    monkeypatch.setattr(schedules, "ATTEMPTS", 30)  # faults this short may miss on a busy machine
     server = (TOY / "server.py").read_text()
     (tmp_path / "server.py").write_text(server.replace("if __name__", f"{STAY_CONNECTED}if __name__"))
     text = (TOY / "system.toml").read_text().replace('"n3"]', '"n3", "n4"]')
@@ -135,11 +123,12 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
         text = f'image = "{need_engine().rig}"\n' + text.replace('"{{ python }}", ', "")
     (tmp_path / "system.toml").write_text(text)
     system = load(str(tmp_path))
-    kinds = [kind for kind in KINDS if kind != "disk_lost"]
-    settings = Settings(faults=kinds, seconds=0, fault_s=0.8, rate_per_s=50)
-    verdict = run_system(system, settings, RunPaths(tmp_path / "run"))
+    kinds = [kind for kind in PRESETS if kind not in ("disk_lost", "disk_restored")]
+    verdict = run_system(system, RunPaths(tmp_path / "run"), faults=kinds, fault_s=0.8, rate_per_s=50)
     assert (verdict.status, verdict.reasons, verdict.notes) == ("accepted", [], [])
-    assert {fault.name for fault in read_history(Path(verdict.run)).faults if fault.took_effect} == set(kinds)
+    assert {
+        fault.name.rpartition("-")[0] for fault in read_history(Path(verdict.run)).faults if fault.took_effect
+    } == set(kinds)
     assert "stored" in (tmp_path / "run/logs/n1.log").read_text()
     if place == "containers":
         assert left_by(connect(), harness=Mark().harness).count == 0
@@ -148,11 +137,11 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
 @pytest.mark.deep
 @pytest.mark.parametrize("fault", ["disk_lost", pytest.param("power_cut", marks=needs_fuse)])
 def test_a_system_with_one_unsynced_copy_loses_writes(fault: str, tmp_path: Path) -> None:
-    def write_once(session: Session) -> None:
+    def write_once(session: ClientSession) -> None:
         session.invoke("write", session.key(str(session.unique())), 1)
 
     (tmp_path / "server.py").write_text((TOY / "server.py").read_text().replace("os.fsync(descriptor)", ""))
     system = load("toy")
-    system.folder, system.nodes, system.workloads = tmp_path, ["n1"], [replace(WORKLOADS["register"], step=write_once)]
+    system.folder, system.nodes, system.workloads = tmp_path, ["n1"], [replace(GENERATORS["register"], step=write_once)]
     runs = (RunPaths(tmp_path / f"run{number}") for number in range(10))  # a cut just after a write-back loses nothing
-    assert any(run_system(system, Settings(faults=[fault], seconds=0, fault_s=0.3), run).anomalies for run in runs)
+    assert any(run_system(system, run, faults=[fault], fault_s=0.3).anomalies for run in runs)

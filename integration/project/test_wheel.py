@@ -115,12 +115,12 @@ def test_a_scenario_runs_with_an_archive(backend: str, shell: Shell, tmp_path: P
     if backend == "docker":
         need_engine()
     (tmp_path / "tiny.toml").write_text(SCENARIO + 'archive = { kind = "s3", mode = "write_through" }')
-    shell(f"tracegen run tiny.toml --backend {backend}")
+    shell(f"tracegen run tiny.toml --no-check --backend {backend}")
 
 
 def test_a_run_of_another_installation_is_verified(shell: Shell, tmp_path: Path) -> None:
     (tmp_path / "tiny.toml").write_text(SCENARIO)
-    bash('"$python" -m tracegen run tiny.toml --backend sim --out run', tmp_path, {"python": sys.executable})
+    bash('"$python" -m tracegen run tiny.toml --no-check --backend sim --out run', tmp_path, {"python": sys.executable})
     shell("mkdir spec; touch spec/register/manifest.toml spec/__init__.py; checker verify run; test -s run/report.html")
 
 
@@ -197,7 +197,7 @@ def test_the_template_reports_each_verdict_on_a_new_system(wheel: Path, shell: S
     bash(install, tmp_path, runner | {"AMBERIO_SOURCE": wheel, "UV_CONSTRAINT": LOCK})
     shell("tracegen new-system mine; cp -r mine liar")
     shell("sed -i 's/return int(text) if text else None/return -1/' liar/system.py")
-    system = "tracegen system {} --faults none --seconds 1"
+    system = "tracegen run --system {} --faults none --seconds 1"
     cases = {"accepted": system.format("mine"), "refused": system.format("liar"), "could not check": "true"}
     for exit_code, (verdict, command) in enumerate(cases.items()):
         bash(check, tmp_path, runner | {"AMBERIO_COMMAND": command}, exit_code)

@@ -112,6 +112,6 @@ def test_a_node_changes_its_engine_on_an_empty_disk_and_recovers_from_files_remo
 
 def test_a_cluster_in_memory_does_under_kills_what_the_specification_allows(tmp_path: Path) -> None:
     """The simulator has the scenario `engine-files`, but cannot run this one."""
-    for command in (["tracegen", "run", "engine-memory", "--out"], ["checker", "verify"]):
+    for command in (["tracegen", "run", "engine-memory", "--no-check", "--out"], ["checker", "verify"]):
         ended = subprocess.run([sys.executable, "-m", *command, tmp_path / "run"], capture_output=True, timeout=300)
         assert ended.returncode == 0, ended.stdout.decode()[-3000:]

@@ -20,8 +20,8 @@ from checker.trace.load import COMMON_FIELDS, load
 from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
 from impl.model import slot_of
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim.session import simulate
 
 ROOT: Final = Path(__file__).parents[2]

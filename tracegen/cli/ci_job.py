@@ -57,9 +57,9 @@ def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
             return [*words, f"--out={reports}"]
-        case ["tracegen", "system", *_]:
+        case ["tracegen", "run", *_]:
             return [*words, f"--runs={reports}"]
-    raise ValueError("it must begin with `checker verify` or `tracegen system`")
+    raise ValueError("it must begin with `checker verify` or `tracegen run`")
 
 
 def _execute(arguments: list[str]) -> tuple[int, str, str]:

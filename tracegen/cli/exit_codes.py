@@ -6,9 +6,9 @@ from checker.cli.program import ExitCodes
 
 EXIT_CODES: Final = {
     "run": ExitCodes(
-        "the run is evidence",
-        "it is, but something else went wrong, such as a node that ended by itself: see the node's log",
-        "it is no evidence, or could not be made",
+        "accepted (with --no-check: the run is evidence)",
+        "refused: the output has the operations, the event or the problem that shows it",
+        "no verdict: the scenario or plug-in is wrong, the system did not start or recover, or a fault had no effect",
     ),
     "scenarios": ExitCodes("done", "", "a scenario is unknown, its file has errors, or it could not be simulated"),
     "demo": ExitCodes(
@@ -52,11 +52,6 @@ EXIT_CODES: Final = {
         "no promise is broken",
         "one is: the output has the requests that show it",
         "no verdict: the device cannot be reached, written, or read back",
-    ),
-    "system": ExitCodes(
-        "accepted, and every kind of fault took effect",
-        "refused: the output has the few operations, or the event, that show it",
-        "no verdict: the plug-in is wrong, the system did not start or recover, or a fault never took effect",
     ),
     "new-system": ExitCodes("the plug-in was written", "", "its folder is there already, or the name is not valid"),
 }

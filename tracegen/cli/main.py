@@ -10,19 +10,18 @@ import typer
 
 from checker.progress import Progress
 from checker.terminal import echo
+from tracegen.cli.block import block_command
 from tracegen.cli.clean import clean_command
 from tracegen.cli.exit_codes import EXIT_CODES
 from tracegen.cli.mutants import mutants_command
-from tracegen.cli.run import demo_command, run_command
+from tracegen.cli.run import demo_command, new_system_command, run_command
+from tracegen.cli.s3 import s3_command
 from tracegen.cli.scenarios import scenarios_command
 from tracegen.cli.shrink import shrink_command
 from tracegen.cli.sim import sim_command
 from tracegen.cli.soak import replay_command, soak_command
 from tracegen.core.errors import HarnessError
 from tracegen.runner.checking import UNCHECKED
-from tracegen.systems.block.command import block_command
-from tracegen.systems.command import new_system_command, system_command
-from tracegen.systems.s3.command import s3_command
 
 Command = Callable[..., None]
 
@@ -33,7 +32,6 @@ GROUPS: Final[Mapping[str, Mapping[str, Command]]] = {
     "Test other systems": {
         "s3": s3_command,
         "block": block_command,
-        "system": system_command,
         "new-system": new_system_command,
     },
 }

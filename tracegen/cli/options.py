@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from tracegen.core.errors import HarnessError
+from tracegen.mutants.catalogue import changes_of
 
 RUNS: Final = Path("runs")
 CORES: Final = os.cpu_count() or 1
@@ -17,6 +18,13 @@ Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Instead of the 
 Seeds = Annotated[str | None, typer.Option("--seeds", help="Instead of the usual ones: 7, 1..2000, or @FILE.")]
 Backend = Annotated[
     str, typer.Option("--backend", help="Where nodes run: process (on this machine), docker, or sim (virtual time).")
+]
+SystemBackend = Annotated[
+    str | None, typer.Option("--backend", help="Where nodes run: process, docker, or sim.", show_default="the system's")
+]
+SystemName = Annotated[str | None, typer.Option("--system", help="A plug-in: its .py or .toml file, folder, or name.")]
+Options = Annotated[
+    list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="An option of the plug-in (repeatable).")
 ]
 Keep = Annotated[bool, typer.Option("--keep", help="Keep the nodes' disks in the run directory.")]
 Runs = Annotated[Path, typer.Option("--runs", help="Where run directories are made.")]
@@ -29,6 +37,23 @@ Mutants = Annotated[
 Trusted = Annotated[
     list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
 ]
+
+
+def parse_options(assignments: list[str] | None, mutants: list[str] | None = None) -> dict[str, str]:
+    """A plug-in's options: the values of `--set`, and `--mutant`. Raises HarnessError."""
+    for each in assignments or ():
+        if "=" not in each:
+            raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
+    options = dict(each.split("=", 1) for each in assignments or ())
+    if mutants:
+        changes_of(mutants)
+        options["mutant"] = "\n".join(mutants)
+    return options
+
+
+def parse_faults(text: str | None) -> list[str] | None:
+    """The names in `--faults`; None if it was not given."""
+    return None if text is None else [kind for kind in text.replace(",", " ").split() if kind != "none"]
 
 
 def parse_seeds(text: str | None) -> tuple[int, ...]:

@@ -1,115 +1,192 @@
-"""`tracegen run` and `tracegen demo`."""
+"""`tracegen run`, `tracegen demo` and `tracegen new-system`."""
 
-import asyncio
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, Final, NoReturn
 
-import msgspec
 import typer
 
-from checker.operations import read_history
-from checker.progress import Progress
-from checker.terminal import echo
-from tracegen.backends.choice import check_backend, execute_on
+from checker.errors import CannotCheck
+from checker.history import read_history
+from checker.progress import Notify, Progress
+from checker.report import echo_verdict
+from checker.terminal import echo, echo_json
+from checker.verdict import Verdict
 from tracegen.cli.options import (
     RUNS,
+    AsJson,
     Backend,
     Keep,
     Mutants,
+    Options,
     Runs,
     Seed,
+    SystemBackend,
+    SystemName,
+    parse_faults,
+    parse_options,
 )
-from tracegen.core import scenario as scenarios
-from tracegen.core.errors import HarnessError
+from tracegen.core.calling import run_interruptibly
+from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
-from tracegen.faults.inject import Injection
-from tracegen.mutants import catalogue
+from tracegen.core.system import System
+from tracegen.core.workload import Suite
+from tracegen.faults.registry import PRESETS
 from tracegen.runner import summary
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED, Checked, verify
-from tracegen.runner.report import RunReport
+from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.runner.report import read_report
+from tracegen.runner.run import record, run
+from tracegen.systems.loading import TOY, default_scenario, load, load_scenario
+
+_ROTATION: Final = "Without a scenario"
+
+
+def _rotation_option(text: str, default: str, **limits: Any) -> Any:
+    return typer.Option(help=text, show_default=default, rich_help_panel=_ROTATION, **limits)
 
 
 def run_command(
-    scenario: Annotated[str, typer.Argument(help="A scenario's name (see `tracegen scenarios`), or its file.")],
-    backend: Backend = "process",
+    scenario: Annotated[
+        str | None, typer.Argument(help="A scenario's name (see `tracegen scenarios`), or its file.")
+    ] = None,
+    system: SystemName = None,
+    options: Options = None,
+    backend: SystemBackend = None,
     seed: Seed = None,
-    out: Annotated[Path | None, typer.Option(help="The run directory.", show_default="runs/SCENARIO-SEED")] = None,
+    out: Annotated[Path | None, typer.Option(help="The run directory.", show_default="RUNS/SCENARIO-SEED")] = None,
+    runs: Runs = RUNS,
     keep: Keep = False,
     mutant: Mutants = None,
+    checks: Annotated[bool, typer.Option("--check/--no-check", help="Check the run, or only record it.")] = True,
+    as_json: AsJson = False,
+    faults: Annotated[
+        str | None, _rotation_option(f"With commas: {', '.join(PRESETS)}, its own; or none.", "those it declares")
+    ] = None,
+    seconds: Annotated[float | None, _rotation_option("The least duration of the load.", "20", min=0)] = None,
+    fault_seconds: Annotated[
+        float | None, _rotation_option("How long a fault lasts. Exceed the election time-out.", "2", min=0.1)
+    ] = None,
+    workload: Annotated[str | None, _rotation_option("One of the system's workloads.", "its first")] = None,
+    model: Annotated[str | None, _rotation_option("Check against this model.", "the workload's")] = None,
+    clients: Annotated[int | None, _rotation_option("Concurrent clients.", "two a node", min=1, max=500)] = None,
+    rate: Annotated[float | None, _rotation_option("Operations a second, at most.", "200", min=1)] = None,
+    deadline: Annotated[float | None, _rotation_option("Seconds for checking the history.", "120", min=1)] = None,
 ) -> None:
-    """Run one scenario and write its run directory.
+    """Break a system under load, and check what happened.
+
+    Without a scenario, the faults that the system declares take turns. The run's directory gets the scenario, the
+    history, the nodes' logs and traces, verdict.json, junit.xml and report.html.
 
     \b
     Example: tracegen run kill-one --seed 7 --out runs/kill-7
-             checker verify runs/kill-7
+             tracegen run --system toy --set reads=cached
+             tracegen run --system etcd --workload watch --faults kill,partition
     """
-    catalogue.changes_of(mutant or ())
-    found = scenarios.find(scenario)
-    check_backend(backend, found)
-    used_seed = found.seed if seed is None else seed
-    run_paths = _run_paths(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
-    report = asyncio.run(_run(backend, found, used_seed, run_paths, keep, mutant or []))
-    _print(
-        summary.of_run(report, _injections(run_paths), read_history(run_paths.root).operations)
-        + summary.of_time(report, None, run_paths)
-    )
-    raise typer.Exit(_exit_code(report))
+    rotation: dict[str, Any] = {"faults": parse_faults(faults), "duration_s": seconds, "fault_s": fault_seconds}
+    rotation |= {
+        "workload": workload,
+        "model": model,
+        "count": clients,
+        "rate_per_s": rate,
+        "check_timeout_s": deadline,
+    }
+    rotation = {name: value for name, value in rotation.items() if value is not None}
+    if scenario is not None and not rotation:
+        loaded, found = load_scenario(scenario, system, parse_options(options, mutant))
+    elif scenario is None and system is not None:
+        loaded = load(system, parse_options(options, mutant))
+        found = default_scenario(loaded, **rotation)
+    else:
+        raise HarnessError(f"give either a scenario, or --system with the options under '{_ROTATION}' in --help")
+    found = found if seed is None else replace(found, seed=seed)
+    if out is not None and out.exists() and (not out.is_dir() or any(out.iterdir())):
+        raise HarnessError(f"--out {out}: there is something already; name a directory that does not exist")
+    run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
+    if checks:
+        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json)
+    with _running(loaded, found) as notify:
+        report = run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
+    if as_json:
+        echo_json(report)
+    else:
+        echo("\n".join([*summary.of_run(report), *summary.of_record(report, read_history(run_paths.root))]))
+        echo("\n".join(summary.of_time(report.stages, run_paths)))
+    raise typer.Exit(UNCHECKED if report.inadequate else REFUSED if report.problems else ACCEPTED)
 
 
-def demo_command(
-    backend: Backend = "process",
-    seed: Seed = None,
-    runs: Runs = RUNS,
-    keep: Keep = False,
-) -> None:
+def demo_command(backend: Backend = "process", seed: Seed = None, runs: Runs = RUNS, keep: Keep = False) -> None:
     """Break a three-node cluster, and have TLC check the run.
 
     Example: tracegen demo
     """
-    scenario = scenarios.find("demo")
-    check_backend(backend, scenario)
-    used_seed = scenario.seed if seed is None else seed
-    run_paths = new_run(runs, f"demo-{used_seed}")
-    report, checked = asyncio.run(_demo(backend, scenario, used_seed, run_paths, keep))
-    _print(
-        summary.of_run(report, _injections(run_paths), read_history(run_paths.root).operations)
-        + summary.of_check(checked)
-        + summary.of_time(report, checked, run_paths)
-    )
-    raise typer.Exit(checked.exit_code)
+    run_command("demo", backend=backend, seed=seed, runs=runs, keep=keep)
 
 
-async def _run(
-    backend: str, scenario: Scenario, seed: int, run_paths: RunPaths, keep: bool, mutants: list[str]
-) -> RunReport:
-    with Progress(scenario.name) as progress:
-        return await execute_on(backend, scenario, seed, run_paths, mutants=mutants, keep=keep, notify=progress.notify)
+def new_system_command(
+    name: Annotated[str, typer.Argument(help="The name of the system and its folder: letters, digits, hyphens.")],
+    toml: Annotated[bool, typer.Option("--toml", help="TOML alone, for a client by HTTP or command line.")] = False,
+) -> None:
+    """Write a plug-in to start from.
+
+    It is commented, and runs at once on a toy server. Change it until it starts your system.
+
+    \b
+    Example: tracegen new-system mine && tracegen run --system mine
+    """
+    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]*", name):
+        raise HarnessError(f"{name!r} is not a valid name; use a letter, and then letters, digits and hyphens")
+    file = Path(name, "system.toml" if toml else "system.py")
+    text = (TOY / file.name).read_text(encoding="utf-8").replace("--system toy", f"--system {name}")
+    try:
+        file.parent.mkdir()
+        file.write_text(text.replace("Toy", re.sub("[-_]", "", name.title())), encoding="utf-8")
+        shutil.copy(TOY / "server.py", file.parent)
+    except OSError as error:
+        raise HarnessError(f"cannot create {name}: {error.strerror}; choose another name") from None
+    echo(f"Wrote {file}, and a toy server beside it. It runs as it is: tracegen run --system {name}")
 
 
-async def _demo(
-    backend: str, scenario: Scenario, seed: int, run_paths: RunPaths, keep: bool
-) -> tuple[RunReport, Checked]:
-    report = await _run(backend, scenario, seed, run_paths, keep, [])
-    with Progress("demo", "TLC replays the trace through the spec"):
-        return report, await verify(run_paths)
+def checked_run(
+    system: System,
+    scenario: Scenario,
+    run_paths: RunPaths,
+    *,
+    suite: Suite | None = None,
+    backend: str | None = None,
+    keep: bool = False,
+) -> Verdict:
+    """Run a scenario, with progress, until it is checked or a signal interrupts it. Raises HarnessError."""
+    with _running(system, scenario) as notify:
+        return run_interruptibly(
+            run(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
+        )
 
 
-def _print(lines: list[str]) -> None:
-    echo("\n".join(lines))
+def exit_with(verdict: Verdict, as_json: bool) -> NoReturn:
+    """Print the verdict of a run, and exit with its code."""
+    if as_json:
+        echo_json(verdict)
+    else:
+        run_paths = RunPaths(Path(verdict.run))
+        report = read_report(run_paths)
+        echo("\n".join(summary.of_run(report)))
+        echo_verdict(verdict, read_history(run_paths.root))
+        echo("\n".join(summary.of_time(report.stages | {"check": verdict.stages["total"]}, run_paths)))
+    raise typer.Exit(verdict.exit_code)
 
 
-def _exit_code(report: RunReport) -> int:
-    if not report.adequate:
-        return UNCHECKED
-    return REFUSED if report.problems else ACCEPTED
-
-
-def _run_paths(out: Path) -> RunPaths:
-    if out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise HarnessError(f"--out {out}: there is something already; name a directory that does not exist")
-    return RunPaths(out)
-
-
-def _injections(run_paths: RunPaths) -> list[Injection]:
-    return [msgspec.json.decode(line, type=Injection) for line in run_paths.faults.read_bytes().splitlines()]
+@contextmanager
+def _running(system: System, scenario: Scenario) -> Iterator[Notify]:
+    """Shows progress, and keeps secrets out of errors."""
+    try:
+        with Progress(scenario.name) as progress:
+            yield progress.notify
+    except (HarnessError, CannotCheck, OSError) as error:
+        raise HarnessError(
+            redacted("\n".join([str(error), *getattr(error, "__notes__", ())]), system.options)
+        ) from None

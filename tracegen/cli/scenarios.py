@@ -12,14 +12,14 @@ from rich.table import Table
 
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
-from tracegen.backends.choice import can_do
 from tracegen.cli.options import AsJson, Seed
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.scenario import Scenario
-from tracegen.core.schedule import plan
+from tracegen.faults.schedule import plan
+from tracegen.runner.backends import can_do
 from tracegen.search.coverage import branches_of, describe, never_reached
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
 
@@ -50,7 +50,7 @@ def scenarios_command(
         _list(sorted(chosen, key=lambda scenario: scenario.path))
 
 
-def _list(chosen: Sequence[Scenario]) -> None:
+def _list(chosen: Sequence[AmberioScenario]) -> None:
     width = max(len(scenario.name) for scenario in chosen)
     for area, members in groupby(chosen, key=lambda scenario: scenario.path.parent.name):
         echo(area)
@@ -59,7 +59,7 @@ def _list(chosen: Sequence[Scenario]) -> None:
     echo("\ntracegen scenarios NAME describes one; tracegen run NAME runs it")
 
 
-def _description(scenario: Scenario, seed: int) -> list[str]:
+def _description(scenario: AmberioScenario, seed: int) -> list[str]:
     shape, load = scenario.cluster, scenario.workload
     pace = f"{load.rate_per_s:g} operations a second" if load.loop == "open" else f"{load.think_ms:g} ms between two"
     total = sum(load.mix.values())
@@ -84,7 +84,7 @@ def _description(scenario: Scenario, seed: int) -> list[str]:
     return lines
 
 
-def _coverage(chosen: Sequence[Scenario], seed: int | None, as_json: bool) -> None:
+def _coverage(chosen: Sequence[AmberioScenario], seed: int | None, as_json: bool) -> None:
     console, results = Terminal(stderr=as_json, markup=False), dict[str, RunResult]()
     with Progress("coverage") as progress, TemporaryDirectory() as runs:
         for number, each in enumerate(chosen, start=1):

@@ -7,17 +7,17 @@ from typing import Annotated, Final
 import typer
 
 from checker.progress import Progress
+from checker.report import as_text
 from checker.terminal import echo
-from tracegen.backends.choice import execute_on
 from tracegen.cli.options import (
     Trusted,
 )
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner import summary
 from tracegen.runner.checking import ACCEPTED, verify
 from tracegen.search.shrink.recorded import require_trusted
 from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
+from tracegen.systems.amberio.system import execute_on
 
 AGAIN: Final = "shrunk"
 
@@ -71,7 +71,7 @@ def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
     async def again() -> int:
         await execute_on("sim", small, small.seed, run_paths, mutants=shrunk.mutants)
         checked = await verify(run_paths)
-        echo("\n".join(summary.of_check(checked)))
+        echo(as_text(checked.verdict))
         needs_tlc = any(finding.by != "run" for finding in shrunk.findings)
         return 1 if needs_tlc and checked.exit_code == ACCEPTED else 0
 

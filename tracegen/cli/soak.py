@@ -5,6 +5,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -12,25 +13,31 @@ import typer
 
 from checker.progress import Progress
 from checker.terminal import echo, echo_json
-from tracegen.backends.choice import check_backend
 from tracegen.cli.options import (
     RUNS,
     AsJson,
-    Backend,
     Mutants,
+    Options,
     Runs,
+    SystemBackend,
+    SystemName,
     Trusted,
+    parse_options,
 )
+from tracegen.runner.backends import check_backend
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.search.shrink.recorded import require_trusted
-from tracegen.search.soak.again import judge_again, run_again, runs_below
+from tracegen.search.soak.again import judge_again, run_again, runs_below, system_of
 from tracegen.search.soak.soaking import Soaked, soak
+from tracegen.systems.loading import DEFAULT, load
 
 
 def soak_command(
     minutes: Annotated[float, typer.Option(min=0.1, max=7 * 24 * 60, help="Start no new run after this time.")] = 10.0,
     seed: Annotated[int, typer.Option(min=0, help="The first; each run takes the next one.")] = 1,
-    backend: Backend = "process",
+    system: SystemName = None,
+    options: Options = None,
+    backend: SystemBackend = None,
     runs: Runs = RUNS / "soak",
     mutant: Mutants = None,
     metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Serve metrics for Prometheus here.")] = "",
@@ -40,6 +47,7 @@ def soak_command(
 
     A seed draws one of the scenarios that the backend can do, often with a fault of another one. A kept run has its
     traces, history, logs, configuration and disks, the scenario with its seed, and in run.json the image's digest.
+    With --system, it draws one of the plug-in's workloads and some of its faults, which may overlap.
     Ctrl-C ends it early, and leaves nothing of the run that it interrupts.
 
     \b
@@ -48,8 +56,9 @@ def soak_command(
     done: list[Soaked] = []
     with Progress("soak") as progress:
         try:
-            check_backend(backend)
-            soaking = soak(backend, seed, minutes * 60, runs, mutant or [], progress.notify)
+            check_backend(backend or "process")
+            new_system = partial(load, system or DEFAULT, parse_options(options, mutant))
+            soaking = soak(new_system, backend, seed, minutes * 60, runs, progress.notify)
             if metrics:
                 soaking = _counted(soaking, metrics)
             asyncio.run(_follow(soaking, time.monotonic() + minutes * 60, done, as_json, progress))
@@ -71,11 +80,13 @@ def replay_command(
         bool, typer.Option("--check-only", help="Only check them again, with the current spec and checker.")
     ] = False,
     trusted: Trusted = None,
+    system: SystemName = None,
+    options: Options = None,
 ) -> None:
     """Repeat kept runs, and compare the verdicts.
 
     Each gets the same scenario, seed, faults and backend. In the simulator the same happens again, event by event. On
-    real nodes the timing differs, and so may the result.
+    real nodes the timing differs, and so may the result. For a run of a plug-in, repeat its --system and --set.
 
     \b
     Example: tracegen replay runs/soak/soak-kill-one-17
@@ -84,11 +95,12 @@ def replay_command(
     found, changed = runs_below(runs), 0
     for number, run_paths in enumerate(found, start=1):
         with Progress(f"{run_paths.root}, {number} of {len(found)}") as progress:
+            loaded = system_of(run_paths, system, parse_options(options)) if system or options else None
             if check_only:
-                one = asyncio.run(judge_again(run_paths))
+                one = asyncio.run(judge_again(run_paths, loaded))
             else:
                 require_trusted(run_paths, trusted or ())
-                one, _ = asyncio.run(run_again(run_paths, progress.notify))
+                one, _ = asyncio.run(run_again(run_paths, progress.notify, loaded))
         changed += one.now != (one.was or "accepted")
         echo(f"{one.run}: {f'was {one.was}, is ' if one.was else ''}{one.now}{f' ({one.why})' if one.why else ''}")
     echo(f"{len(found)} runs, {changed} with another verdict")

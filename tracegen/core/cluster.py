@@ -1,16 +1,24 @@
-"""The interface between a run and its cluster, which every backend implements.
+"""The interface between a run and its cluster, which every backend implements, and the S3 archive behind it.
 
 Nodes are named by id. Methods that wait take no time-out: each backend bounds its own waits and raises HarnessError,
 with the node's last log lines if there are any.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, Protocol
+import asyncio
+import itertools
+import zlib
+from abc import abstractmethod
+from collections import Counter
+from collections.abc import Awaitable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Literal, Protocol
 
-if TYPE_CHECKING:
-    from tracegen.backends.archive.interface import ArchiveBehind, Existing
+import msgspec
 
+from tracegen.core.errors import HitByAnotherFault
+
+Link = tuple[str, str]
+"""An ordered pair of nodes, for the bytes that the first sends to the second."""
 NodeState = Literal["running", "paused", "gone"]
 
 
@@ -29,6 +37,9 @@ class Crossing:
 
     result: Literal["answered", "broken", "stalled"]
     took_ms: float
+
+    def __str__(self) -> str:
+        return f"{self.result} {self.took_ms:.0f} ms"
 
 
 class Connection(Protocol):
@@ -67,6 +78,118 @@ class Wire(Protocol):
         """Reset the open connections from the first node to the second. Returns how many there were."""
 
 
+Outage = Literal["refuses", "silent"]
+"""What a request gets during an outage: a reset connection, or no answer at all."""
+
+
+@dataclass
+class WayFaults:
+    """The current faults on one node's route to the archive. Shares are probabilities, drawn for each request.
+
+    - `outage`: no request arrives, and answers to earlier requests are lost.
+    - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`.
+    - `throttle`: the request is refused with 503 SlowDown, and has no effect.
+    - `lose`: the request is carried out, but its answer is lost. Half of these connections break, the others stay
+      silent.
+    - `cut`: the connection breaks in the middle of a body: half the time the request's, which is then not carried out,
+      and half the time the answer's.
+    - `late`: a write arrives up to `late_s` after it was sent, and others overtake it. Until then its sender gets no
+      answer, or, half the time, a broken connection.
+    - `refuse`: 403 AccessDenied for this share of all keys, always the same ones.
+    """
+
+    outage: Outage | None = None
+    slow_s: float = 0.0
+    slow_jitter_s: float = 0.0
+    throttle: float = 0.0
+    lose: float = 0.0
+    cut: float = 0.0
+    late: float = 0.0
+    late_s: float = 0.0
+    refuse: float = 0.0
+
+    def refuses(self, key: str) -> bool:
+        """Is access to this key denied? The answer is the same for every node and at any time."""
+        return bool(key) and zlib.crc32(key.encode()) < self.refuse * 2**32
+
+
+@dataclass
+class Way:
+    """One node's route to the archive, which the harness controls. `done` counts the effects of faults, by name."""
+
+    faults: WayFaults = field(default_factory=WayFaults)
+    done: Counter[str] = field(default_factory=Counter)
+
+
+class Held(msgspec.Struct, frozen=True):
+    """An object in the archive. `generation` comes from its metadata; None if there is no number."""
+
+    size_bytes: int
+    sha256: str
+    generation: int | None
+
+
+class Existing(msgspec.Struct, frozen=True):
+    """An object that somebody else wrote into the archive before the cluster used it."""
+
+    key: str
+    body: bytes
+    content_type: str
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A line of archive.ndjson, in order of arrival: a write that created, replaced or deleted an object, or failed to.
+
+    Objects from before the cluster have no line.
+
+    `at_s` is the time of arrival on the clock of the run's event loop. `sent_at_s` is when it was sent, on the same
+    clock; 0 if unknown. `etag` depends only on the bytes; None means that the object is gone. `condition` is the
+    precondition of the request: none, absent, or etag_is with `condition_etag`. If it did not hold, `is_refused` is
+    set, and nothing changed. `ship` names the event that sent the write; deletions do not carry it.
+    """
+
+    at_s: float
+    key: str
+    generation: int | None
+    etag: str | None
+    condition: str = "none"
+    condition_etag: str | None = None
+    ship: str = ""
+    is_delete: bool = False
+    is_refused: bool = False
+    sent_at_s: float = 0.0
+
+    @property
+    def is_there(self) -> bool:
+        return self.etag is not None
+
+
+class ArchiveBehind(Protocol):
+    """The archive of one run."""
+
+    @property
+    def late(self) -> int:
+        """The number of requests that are held back and will still arrive."""
+        ...
+
+    def way(self, node: str) -> Way: ...
+
+    def end_hanging_requests(self, node: str) -> None:
+        """A fault is over: break the connections on which the node waits for an answer that will never come."""
+
+    async def try_way(self, node: str, timeout_s: float) -> Crossing:
+        """Send a small list request, as the node would."""
+        ...
+
+    async def contents(self) -> dict[str, Held]:
+        """All objects by key, as any S3 client can read them."""
+        ...
+
+    def changes(self) -> Sequence[Change]:
+        """All writes that have arrived so far, including refused ones."""
+        ...
+
+
 class Cluster(Protocol):
     """One cluster for one run."""
 
@@ -74,11 +197,11 @@ class Cluster(Protocol):
     def nodes(self) -> tuple[str, ...]: ...
 
     @property
-    def archive(self) -> "ArchiveBehind | None":
+    def archive(self) -> ArchiveBehind | None:
         """The archive behind the cluster, if there is one that the harness can break and inspect."""
         ...
 
-    async def start(self, existing: "Sequence[Existing]" = ()) -> None:
+    async def start(self, existing: Sequence[Existing] = ()) -> None:
         """Start all nodes, and wait until they are ready. `existing` are in the archive before."""
 
     async def stop(self) -> list[str]:
@@ -132,3 +255,51 @@ class Cluster(Protocol):
         ...
 
     def versions(self) -> dict[str, str]: ...
+
+
+class PluginCluster(Cluster):
+    """A plug-in's real nodes, in real time. Beside the `nodes` in service, its `members` include helpers."""
+
+    def __init__(self, nodes: Sequence[str], helpers: Sequence[str]) -> None:
+        self._nodes = tuple(nodes)
+        self._helpers = tuple(helpers)
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return self._nodes
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return self._nodes + self._helpers
+
+    def retire(self, node: str) -> None:
+        """Take a stopped node out of service for the rest of the run."""
+        self._nodes = tuple(other for other in self._nodes if other != node)
+
+    @abstractmethod
+    def is_bypassed(self, links: Collection[Link]) -> bool:
+        """Has no node ever used these links, so that breaking them shows nothing?"""
+
+    def open_links(self, nodes: Collection[str]) -> None:
+        """Open all links from and to these nodes."""
+        for source, target in itertools.permutations(self.members, 2):
+            if source in nodes or target in nodes:
+                self.wire(source, target).open()
+
+    async def repair(self, nodes: Collection[str] | None = None) -> None:
+        """Resume or start these members, by default all. Raises HarnessError."""
+        states = {node: self.state(node) for node in self.members if nodes is None or node in nodes}
+        for node, state in states.items():
+            if state == "paused":
+                self.resume(node)
+        await all_started(self.start_node(node) for node, state in states.items() if state == "gone")
+
+
+async def all_started(starts: Iterable[Awaitable[None]]) -> None:
+    """Wait for all starts, even if some fail. A node that another fault has hit meanwhile is left to that fault.
+
+    Raises HarnessError if a node does not start.
+    """
+    for end in await asyncio.gather(*starts, return_exceptions=True):
+        if isinstance(end, BaseException) and not isinstance(end, HitByAnotherFault):
+            raise end

@@ -1,7 +1,12 @@
-"""Errors of the harness itself. Each message gives the cause, the value seen, and what to do."""
+"""Errors of the harness itself. Each message gives the cause, the value seen, and what to do, but never a password."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import Final
+
+_SECRET_NAME: Final = re.compile("password|secret|token|api_?key", re.IGNORECASE)
+_URL_PASSWORD: Final = re.compile(r"(://[^\s:/@]*:)(?!\d+/)[^\s@]{1,200}@")
 
 
 class HarnessError(Exception):
@@ -10,6 +15,14 @@ class HarnessError(Exception):
 
 class HitByAnotherFault(HarnessError):
     """Another fault ended the node while it was restarting after this one. That fault will start it again."""
+
+
+class RunAborted(HarnessError):
+    """A run ended early, after its load had begun. Its directory is complete, and says that it is not adequate."""
+
+
+class NoEffect(HarnessError):
+    """Raised by a system's own fault if it did not take effect."""
 
 
 class ScenarioError(HarnessError):
@@ -31,3 +44,11 @@ def importing(extra: str, scenario: str) -> Iterator[None]:
         yield
     except ModuleNotFoundError as error:
         raise HarnessError(f"{scenario} needs {error.name}, which is missing; pip install 'amberio[{extra}]'") from None
+
+
+def redacted(text: str, options: Mapping[str, str]) -> str:
+    """The text without passwords in URLs, and without the values of options whose names suggest a secret."""
+    secrets = [str(value) for name, value in options.items() if value and _SECRET_NAME.search(name)]
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, "***")
+    return _URL_PASSWORD.sub(r"\1***@", text)

@@ -10,13 +10,8 @@ from array import array
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
 
-import msgspec
-
-from checker.history.amberio.operations import ObjectOperation, read_operations
-
-FLUSH_LINES: Final = 500
+from checker.history import Fault, Operation, encode_line
 
 
 class RunClock:
@@ -32,21 +27,17 @@ class RunClock:
 
 
 class Recorder:
-    """Writes the history, and answers queries of nemeses and the summary."""
+    """Writes the history, and counts what the schedule of faults waits for."""
 
     def __init__(self, path: Path, clock: RunClock) -> None:
         self.clock = clock
-        self.outcomes: Counter[str] = Counter()
-        self.kinds: Counter[str] = Counter()
+        self.outcomes: Counter[str] = Counter(ok=0, failed=0, unknown=0)
+        self.functions: Counter[str] = Counter()
         self.writes_acknowledged = 0
-        self._path = path
         self._file = path.open("wb")
-        self._encode = msgspec.json.Encoder().encode
-        self._lines: list[bytes] = []
         self._invoked = array("q")
         self._left = array("q")
         self._awaited: dict[str, list[asyncio.Future[None]]] = {}
-        self.last_op: dict[str, int] = {}
 
     @property
     def operations(self) -> int:
@@ -64,36 +55,23 @@ class Recorder:
         self._awaited.setdefault(node, []).append(waiting)
         return waiting
 
-    def record(self, operation: ObjectOperation) -> None:
+    def record(self, operation: Operation, *, is_write: bool) -> None:
+        """Add an operation that has ended, or that its client has given up."""
         self.outcomes[operation.outcome] += 1
-        self.kinds[operation.kind] += 1
-        if operation.outcome == "ok" and operation.write_id is not None:
-            self.writes_acknowledged += 1
+        self.functions[operation.function] += 1
+        self.writes_acknowledged += is_write and operation.outcome == "ok"
         self._invoked.append(operation.invoke_us)
         self._left.append(self.clock.now_us() if operation.return_us is None else operation.return_us)
-        after = self.last_op.get(operation.client, 0)
-        self.last_op[operation.client] = operation.op
-        self._lines.append(self._encode(msgspec.structs.replace(operation, after=after).as_operation()))
-        if len(self._lines) >= FLUSH_LINES:
-            self.flush()
+        self._file.write(encode_line(operation))
+
+    def record_fault(self, fault: Fault) -> None:
+        self._file.write(encode_line(fault))
 
     def overlapping(self, start_us: int, end_us: int) -> int:
         """The number of recorded operations for which a client was waiting at some time in this interval."""
         return sum(
-            invoked <= end_us and left >= start_us for invoked, left in zip(self._invoked, self._left, strict=True)
+            invoked <= end_us and left >= start_us for invoked, left in zip(self._invoked, self._left, strict=False)
         )
 
-    def recorded(self) -> list[ObjectOperation]:
-        """All operations so far."""
-        self.flush()
-        return read_operations(self._path)
-
-    def flush(self) -> None:
-        if self._lines:
-            self._file.write(b"\n".join(self._lines) + b"\n")
-            self._lines.clear()
-        self._file.flush()
-
     def close(self) -> None:
-        self.flush()
         self._file.close()

@@ -1,35 +1,134 @@
-"""The interface of a nemesis, and what it gets."""
+"""A fault as a scenario specifies it, and the interface of the nemesis that injects it. `tracegen.faults` has them."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass
-from typing import Final, Protocol
+import enum
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar
 
-from tracegen.core.cluster import Cluster, Crossing
-from tracegen.core.errors import HitByAnotherFault
-from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.schedule import Link
-from tracegen.core.timetable import POLL_S
+from tracegen.core.cluster import Cluster, Link, all_started
 
-TIMEOUT_S: Final = 0.3  # the time-out for a request over a stalled link
+DAY_MS: Final = 24 * 3600 * 1000.0
+POLL_S: Final = 0.02
+PROBE_TIMEOUT_S: Final = 0.3
+"""How long a probe waits on a stalled link."""
+SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
+NODES_FOR: Final = {"split": 1, "bridge": 3, "ring": 4}
+"""The shapes of a partition, with the least number of nodes that each needs."""
+
+C = TypeVar("C", bound=Cluster)
+
+
+def _between(low: float, high: float, *, default: float) -> Any:
+    return field(default=default, metadata={"range": (low, high)})
+
+
+def _one_of(default: str, *others: str) -> str:
+    return field(default=default, metadata={"choices": (default, *others)})
 
 
 @dataclass(frozen=True)
-class Seen:
-    """What a probe saw while the fault lasted. `bit`: did the fault take effect?"""
+class FaultSpec:
+    """An entry of `[[faults]]`: `times` injections, `every_s` apart, each shifted by up to `jitter_s` either way.
 
-    bit: bool
-    text: str
-
-
-@dataclass(frozen=True)
-class FaultContext:
-    """One injection: the nodes and links that it hits, how, and until when, in seconds on the event loop's clock.
-
-    It goes on after `end_s` for as long as `is_extended` says so.
+    The fields after `every_s` are parameters. Each nemesis declares which of them it takes.
     """
 
-    cluster: Cluster
+    nemesis: str
+    at_s: float
+    for_s: float
+    jitter_s: float = 0.0
+    target: str = "random"
+    """A node, several ("n1+n2"), random, next (the nodes in rotation), minority, all, or `System.coordinator`."""
+    times: int = 1
+    every_s: float = 0.0
+
+    how: str = _one_of("reset", "stall")
+    """Whether connections are broken, or bytes are held back without notice."""
+    direction: str = _one_of("out", "in")
+    shape: str = _one_of(*NODES_FOR)
+    """`split` separates the targets from the others. With `bridge`, the targets reach both halves of the others, which
+    do not reach each other. In a `ring` of all nodes, each reaches only its two neighbours."""
+    delay_ms: float = _between(1.0, 10_000.0, default=100.0)
+    delay_jitter_ms: float = _between(0.0, 10_000.0, default=20.0)
+    period_s: float = _between(0.05, 60.0, default=0.4)
+    when: str = _one_of("at_once", "mid_write", "mid_step")
+    """`mid_write` waits until a client's write to the target is in progress. `mid_step` waits up to a second for a
+    randomly chosen place in the server's code; only in the simulator."""
+    free_bytes: int = _between(0, 2**40, default=20_000)
+    """The space left on a full disk, or the memory left."""
+    skew_ms: float = _between(-DAY_MS, DAY_MS, default=60_000.0)
+    drop_share: float = _between(0.0, 1.0, default=0.05)
+    """This and the next three are shares of the frames, or packets, on a link."""
+    double_share: float = _between(0.0, 1.0, default=0.1)
+    overtake_share: float = _between(0.0, 1.0, default=0.1)
+    alter_share: float = _between(0.0, 1.0, default=0.0)
+    share: float = _between(0.01, 1.0, default=0.5)
+    """The share of requests to the archive that are hit, or of keys that it refuses."""
+    late_s: float = _between(0.05, 60.0, default=2.0)
+    """How long after it was sent a late request to the archive may arrive."""
+    slows: str = _one_of("all", "syncs")
+    """The operations that take longer on a slow disk."""
+    table: str = _one_of("registers", "registers_root", "events", "log")
+    """Where bits flip: in rows, their root page, events not yet in the trace, or (only simulated) SQLite's log."""
+
+    @property
+    def ends_s(self) -> float:
+        """The latest time at which the last injection can end, in seconds."""
+        return self.at_s + (self.times - 1) * self.every_s + self.jitter_s + self.for_s
+
+
+class Capability(enum.Enum):
+    """What a nemesis needs of a backend. A cluster is equipped only for the faults of its run."""
+
+    BASIC = "signals, data directories, and links that can be cut"
+    PROXIES = "proxies between the nodes"
+    PACKET_FILTER = "packet filters between the nodes"
+    VOLATILE_DISK = "disks that lose unsynced data, and may have bad sectors"
+    FILLABLE_DISK = "disks of limited size"
+    SLOW_DISK = "disks that can be slowed down"
+    CLOCK = "wall clocks that can be set"
+    MEMORY = "memory limits"
+    ARCHIVE = "proxies in front of an S3 archive"
+    SIMULATION = "control of single calls and frames"
+
+
+class Effect(NamedTuple):
+    """What a probe saw while the fault lasted."""
+
+    took_effect: bool
+    detail: str
+
+
+@dataclass(kw_only=True)
+class Nemesis(Generic[C]):
+    """A subclass declares and implements one kind of fault; an instance is one injection of it.
+
+    `C` has the methods that a cluster with the capability `needs` offers. The fault lasts until `end_s` on the event
+    loop's clock, and then for as long as `is_extended` returns true.
+    """
+
+    name: ClassVar[str]
+    predicate: ClassVar[str]
+    """Completes a sentence about its targets, such as "n1 is killed"."""
+    needs: ClassVar[Capability] = Capability.BASIC
+    parameters: ClassVar[tuple[str, ...]] = ()
+    """The fields of `FaultSpec` that it reads."""
+    defaults: ClassVar[Mapping[str, str]] = {}
+    """Where its defaults in a scenario file differ from those of `FaultSpec`."""
+    breaks_links: ClassVar[bool] = False
+    """Whether it hits the links between its targets and the other nodes, rather than the targets themselves."""
+    may_hit_all: ClassVar[bool] = False
+    is_one_shot: ClassVar[bool] = False
+    """It acts once, so if that had no effect, holding it for longer does not help."""
+    needs_data: ClassVar[bool] = False
+    """It has no effect until clients have written enough."""
+    needs_layout: ClassVar[bool] = False
+    """It looks for certain files in the data directory, so it has no effect on most systems."""
+    loses_copies: ClassVar[bool] = False
+    """It destroys a node's copies: if two such faults hit different nodes, there may be no other copy."""
+
+    cluster: C
     spec: FaultSpec
     nodes: tuple[str, ...]
     links: tuple[Link, ...]
@@ -37,60 +136,38 @@ class FaultContext:
     seed: str
     is_extended: Callable[[], bool] = lambda: False
 
+    async def inject(self) -> None:
+        """Begin the fault."""
+
+    async def hold(self) -> Effect:
+        """Probe that the fault takes effect, and let it last. Unless `is_one_shot`, it may be called again."""
+        raise NotImplementedError
+
+    async def heal(self) -> None:
+        """End the fault. It is called even if `inject` or `hold` has failed half-way."""
+
+    @property
+    def now_s(self) -> float:
+        return asyncio.get_running_loop().time()
+
     async def wait_out(self) -> None:
         """Sleep until the fault's end."""
-        await asyncio.sleep(max(0.0, self.end_s - asyncio.get_running_loop().time()))
+        await asyncio.sleep(max(0.0, self.end_s - self.now_s))
         while self.is_extended():  # noqa: ASYNC110 # it depends on the clock, too
             await asyncio.sleep(POLL_S)
 
+    async def count_until_end(self, counter: Callable[[str], int]) -> dict[str, int]:
+        """Sleep until the fault's end. Returns by how much the counter of each target has grown."""
+        before = {node: counter(node) for node in self.nodes}
+        await self.wait_out()
+        return {node: counter(node) - before[node] for node in self.nodes}
 
-class Nemesis(Protocol):
-    """One kind of fault. `heal` is called even if `strike` or `hold` has failed half-way."""
-
-    async def strike(self, context: FaultContext) -> None: ...
-
-    async def hold(self, context: FaultContext) -> Seen:
-        """Check with a probe that the fault takes effect, and let it last until `context.end_s`.
-
-        To extend the fault, it is called again with a later end, except for those in `inject.ONE_SHOT`.
-        """
-        ...
-
-    async def heal(self, context: FaultContext) -> None: ...
+    async def start_stopped(self) -> None:
+        """Start the stopped targets concurrently, as one may need another to become ready. Raises HarnessError."""
+        stopped = [node for node in self.nodes if self.cluster.state(node) == "gone"]
+        await all_started(map(self.cluster.start_node, stopped))
 
 
-async def try_all(context: FaultContext, links: Sequence[Link], timeout_s: float = TIMEOUT_S) -> list[Crossing]:
-    """Probe these links concurrently. Returns the results in their order."""
-    return await asyncio.gather(*(context.cluster.try_link(*link, timeout_s) for link in links))
-
-
-def probe_results(links: Sequence[Link], crossings: Sequence[Crossing]) -> str:
-    """The results of probing links, as text: `n1>n2 broken 1 ms, n2>n1 stalled 300 ms`."""
-    return ", ".join(
-        f"{source}>{target} {crossing.result} {crossing.took_ms:.0f} ms"
-        for (source, target), crossing in zip(links, crossings, strict=True)
-    )
-
-
-def open_all(context: FaultContext) -> None:
-    for link in context.links:
-        context.cluster.wire(*link).open()
-
-
-async def start_gone(context: FaultContext) -> None:
-    """Start the scene's stopped nodes concurrently: one may need another to find out whether it lost its disk.
-
-    Raises HarnessError if a node does not start.
-    """
-    gone = [node for node in context.nodes if context.cluster.state(node) == "gone"]
-    await all_started(context.cluster.start_node(node) for node in gone)
-
-
-async def all_started(starts: Iterable[Awaitable[None]]) -> None:
-    """Wait for all starts, even if some fail. A node that another fault has hit meanwhile is left to that fault.
-
-    Raises HarnessError if a node does not start.
-    """
-    for end in await asyncio.gather(*starts, return_exceptions=True):
-        if isinstance(end, BaseException) and not isinstance(end, HitByAnotherFault):
-            raise end
+def per_node(template: str, values: Mapping[str, object]) -> str:
+    """The detail of an effect: each node's name, followed by the template with its value."""
+    return ", ".join(f"{node} {template.format(value)}" for node, value in values.items())

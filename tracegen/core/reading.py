@@ -10,16 +10,16 @@ from collections.abc import Mapping, Sequence
 
 
 class TableReader:
-    """One table of a file. `where` is its dotted name, "" for the file itself. All tables share the list `faults`."""
+    """One table of a file. `where` is its dotted name, "" for the file itself. All tables share the list `errors`."""
 
-    def __init__(self, table: Mapping[str, object], where: str, faults: list[str]) -> None:
+    def __init__(self, table: Mapping[str, object], where: str, errors: list[str]) -> None:
         self._table = table
         self._where = where
-        self._faults = faults
+        self._errors = errors
         self._known: list[str] = []
 
-    def fault(self, key: str, wrong: str, right: str) -> None:
-        self._faults.append(f"{self.name(key)} {wrong}; {right}")
+    def error(self, key: str, wrong: str, right: str) -> None:
+        self._errors.append(f"{self.name(key)} {wrong}; {right}")
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -34,14 +34,14 @@ class TableReader:
     def number(self, key: str, default: float, low: float, high: float) -> float:
         value = self._take(key, default)
         if isinstance(value, bool) or not isinstance(value, int | float) or not low <= value <= high:
-            self.fault(key, f"is {value!r}", f"use a number from {low:g} to {high:g}")
+            self.error(key, f"is {value!r}", f"use a number from {low:g} to {high:g}")
             return default
         return float(value)
 
     def integer(self, key: str, default: int, low: int, high: int) -> int:
         value = self._take(key, default)
         if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
-            self.fault(key, f"is {value!r}", f"use a whole number from {low} to {high}")
+            self.error(key, f"is {value!r}", f"use a whole number from {low} to {high}")
             return default
         return value
 
@@ -49,10 +49,10 @@ class TableReader:
         """A non-empty string; required if there is no default."""
         value = self._take(key, default)
         if value is None:
-            self._faults.append(f"{self.name(key)} is missing; give a text")
+            self._errors.append(f"{self.name(key)} is missing; give a text")
             return ""
         if not isinstance(value, str) or not value.strip():
-            self.fault(key, f"is {value!r}", "use a text that is not empty")
+            self.error(key, f"is {value!r}", "use a text that is not empty")
             return default or ""
         return value
 
@@ -62,7 +62,7 @@ class TableReader:
         if isinstance(value, str) and value in allowed:
             return value
         wrong = "is missing" if value is None else f"is {value!r}"
-        self.fault(key, wrong, f"use one of {', '.join(allowed)}")
+        self.error(key, wrong, f"use one of {', '.join(allowed)}")
         return default or allowed[0]
 
     def choices(self, key: str, allowed: Sequence[str], most: int) -> list[str]:
@@ -70,14 +70,14 @@ class TableReader:
         value = self._take(key, [])
         if isinstance(value, list) and len(value) <= most and all(word in allowed for word in value):
             return value
-        self.fault(key, f"is {value!r}", f"use a list of at most {most} of {', '.join(allowed)}")
+        self.error(key, f"is {value!r}", f"use a list of at most {most} of {', '.join(allowed)}")
         return []
 
     def matching(self, key: str, pattern: re.Pattern[str], means: str) -> str:
         """A string that matches the whole pattern; required. `means` describes the pattern to users."""
         value = self.text(key)
         if value and not pattern.fullmatch(value):
-            self.fault(key, f"is {value!r}", f"use {means}")
+            self.error(key, f"is {value!r}", f"use {means}")
         return value
 
     def knob(self, key: str) -> str | int | float | bool:
@@ -85,7 +85,7 @@ class TableReader:
         value = self._take(key, None)
         if isinstance(value, str | int | float):
             return value
-        self.fault(key, f"is {value!r}", "use a text, a number, or true or false")
+        self.error(key, f"is {value!r}", "use a text, a number, or true or false")
         return ""
 
     def pair(self, key: str, default: tuple[int, int], low: int, high: int) -> tuple[int, int]:
@@ -95,7 +95,7 @@ class TableReader:
             first, last = value
             if low <= first <= last <= high:
                 return first, last
-        self.fault(key, f"is {value!r}", f"use two whole numbers from {low} to {high}, as [0, 99]")
+        self.error(key, f"is {value!r}", f"use two whole numbers from {low} to {high}, as [0, 99]")
         return default
 
     def weights(self, key: str, allowed: Sequence[str], default: Mapping[str, float]) -> dict[str, float]:
@@ -106,7 +106,7 @@ class TableReader:
         found = {name: inner.number(name, 0.0, 0.0, 1e6) for name in allowed if inner.has(name)}
         inner.finish(allowed)
         if not any(found.values()):
-            self.fault(key, "has no weight above 0", f"give weights to some of {', '.join(allowed)}")
+            self.error(key, "has no weight above 0", f"give weights to some of {', '.join(allowed)}")
             return dict(default)
         return found
 
@@ -114,17 +114,17 @@ class TableReader:
         """The inner table of this name; an empty one if it is missing."""
         value = self._take(key, {})
         if not isinstance(value, dict):
-            self.fault(key, f"is {value!r}", f"use a table: [{self.name(key)}]")
+            self.error(key, f"is {value!r}", f"use a table: [{self.name(key)}]")
             value = {}
-        return TableReader(value, self.name(key), self._faults)
+        return TableReader(value, self.name(key), self._errors)
 
     def tables(self, key: str) -> list["TableReader"]:
         """The array of tables of this name; empty if it is missing."""
         value = self._take(key, [])
         if not isinstance(value, list) or not all(isinstance(entry, dict) for entry in value):
-            self.fault(key, f"is {value!r}", f"use tables: [[{self.name(key)}]]")
+            self.error(key, f"is {value!r}", f"use tables: [[{self.name(key)}]]")
             return []
-        return [TableReader(entry, f"{self.name(key)}[{at}]", self._faults) for at, entry in enumerate(value)]
+        return [TableReader(entry, f"{self.name(key)}[{at}]", self._errors) for at, entry in enumerate(value)]
 
     def finish(self, also_known: Sequence[str] = ()) -> None:
         """Record an error for each unknown key, and suggest the closest known one."""
@@ -133,7 +133,7 @@ class TableReader:
             if key not in known:
                 near = difflib.get_close_matches(key, known, n=1)
                 right = f"did you mean {near[0]}?" if near else f"known are {', '.join(sorted(set(known)))}"
-                self.fault(key, "is not a key here", right)
+                self.error(key, "is not a key here", right)
 
     def _take(self, key: str, default: object) -> object:
         self._known.append(key)

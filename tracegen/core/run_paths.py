@@ -55,17 +55,13 @@ class RunPaths:
         return self.root / "history.ndjson"
 
     @property
-    def faults(self) -> Path:
-        return self.root / "faults.ndjson"
-
-    @property
     def archive(self) -> Path:
         """The archive, if it is a directory on this machine."""
         return self.root / "archive"
 
     @property
     def archive_changes(self) -> Path:
-        """The history of an S3 archive's objects, in order (`tracegen/backends/archive/interface.py`)."""
+        """The history of an S3 archive's objects, in order (`tracegen/core/cluster.py`)."""
         return self.root / "archive.ndjson"
 
     @property
@@ -81,8 +77,9 @@ class RunPaths:
         """The result of shrinking the run: a smaller scenario that fails in the same way."""
         return self.root / "shrunk.toml"
 
-    def config(self, node: str) -> Path:
-        return self.root / "config" / f"{node}.yaml"
+    def home(self, node: str) -> Path:
+        """A node's working directory, with its configuration."""
+        return self.root / "config" / node
 
     def log(self, node: str) -> Path:
         return self.root / "logs" / f"{node}.log"

@@ -1,366 +1,86 @@
-"""Scenarios: cluster, workload, faults and duration. They are declarative, and fully validated before anything starts.
+"""A scenario: system, load, faults, duration and seed. `tracegen/runner/scenario_file.py` reads and writes it as TOML.
 
-A scenario is a TOML file, in `scenarios/` or anywhere else: commands accept a name or a path. `schedule.py` turns the
-faults into a schedule, given a seed; `systems/amberio/workload/mix.py` draws the load.
+A system with tables of its own derives from `Scenario`, and reads them in `System.read_scenario`.
 """
 
-import re
-import tomllib
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping
+from dataclasses import KW_ONLY, asdict, dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
-from checker.resources import package_directory
-from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape, read_archive
-from tracegen.core.errors import ScenarioError
-from tracegen.core.fault_spec import DURATION_S_MAX, FaultSpec, read_fault
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.reading import TableReader
-from tracegen.systems.amberio import operations
-from tracegen.systems.amberio.codes import read_code
-from tracegen.systems.amberio.operations import Listed
 
-SCENARIOS: Final = package_directory("tracegen") / "scenarios"
-APIS: Final = tuple(operations.KINDS_OF)
-VERSIONING: Final = ("off", "enabled", "suspended")
-DRILLS: Final = (
-    *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
-    *("archive_operator", "logged_buckets", "repairs"),
-)
-NODES_MAX: Final = 16
-DISKS_MAX: Final = 4
-KEYS_MAX: Final = 1000  # one page of a listing can hold them all
-FOLDER_EVERY: Final = 4
-"""One in this many keys continues the one before it."""
-SIZE_BYTES_MAX: Final = operations.SIZE_BYTES_MAX
-KEPT_S: Final = 24 * 3600.0
-PARTS_EVERY_S_MIN: Final = 0.05
-SLOTS_MAX: Final = 65_536
+DURATION_S_MAX: Final = 3600.0
 
 
 @dataclass(frozen=True)
-class ClusterShape:
-    """The cluster of a scenario.
+class ClientLoad:
+    """The table `[clients]`: the load that a plug-in's own `Client`s apply. Empty values leave the choice to it."""
 
-    - `heal_every_s`: the pause between a node's searches for heads that it has missed; 0: it never searches.
-    - `disks_per_node`: if a node has several disks, a disk fault affects only one of them.
-    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk, and parts are not looked for.
-    - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
-    - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
-    - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
-      them; 0: they are kept.
-    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
-      clients send and take bodies slowly, or hang up midway. Only in the simulator.
-    - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
-    - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
-      The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
-    - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
-      are no members at first.
-    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
-      `later_code`, so that bodies are converted; that only in the simulator.
-    - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
-      With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
-    """
-
-    nodes: int = 3
-    factor: int = 3
-    min_write_replicas: int = 2
-    heal_every_s: float = 1.0
-    disks_per_node: int = 1
-    parts_grace_s: float = 0.0
-    tombstone_grace_s: float = 0.0
-    slots: int = 0
-    limits: str = "usual"
-    racks: int = 0
-    drill: str = "none"
-    apis: str = "one"
-    spares: int = 0
-    changes: str = "none"
-    engine: str = "sqlite"
-    code: str = "none"
-    later_code: str = "same"
-
-    def rack_of(self, node: str) -> str:
-        """A rack has the name of its first node."""
-        return self.node_ids[self.node_ids.index(node) % (self.racks or self.nodes)]
-
-    @property
-    def parts_every_s(self) -> float:
-        """How often a node looks for parts to collect."""
-        return max(self.parts_grace_s / 2, PARTS_EVERY_S_MIN)
-
-    @property
-    def tombstones(self) -> tuple[float, float]:
-        """The least age of tombstones that are collected, and how often a node looks for them, in seconds."""
-        return (self.tombstone_grace_s, self.tombstone_grace_s / 4) if self.tombstone_grace_s else (KEPT_S, KEPT_S)
-
-    @property
-    def founders(self) -> tuple[str, ...]:
-        """The nodes that the cluster is initialised with."""
-        return self.node_ids[: self.nodes - self.spares]
-
-    @property
-    def node_ids(self) -> tuple[str, ...]:
-        return tuple(f"n{number}" for number in range(1, self.nodes + 1))
-
-
-@dataclass(frozen=True)
-class SizeRange:
-    """Body sizes, uniform from `min_bytes` to `max_bytes`, with the weight of this range among all ranges."""
-
-    weight: float
-    min_bytes: int
-    max_bytes: int
-
-
-@dataclass(frozen=True)
-class Workload:
-    """The clients' load. `mix` has the weight of each kind of operation; `hot_share` of them go to the `hot_keys`.
-
-    In a closed loop, a client waits for each answer and then thinks, for `think_ms` on average. In an open loop,
-    operations arrive at `rate_per_s` over all clients, however slow the answers are. `roam` is the share of operations
-    that a client sends to a node other than its own. Each attempt has the time-out `deadline_s`; an unknown outcome is
-    retried at most `retries` times.
-
-    Clients use the `api` native, or s3 with one bucket, whose `versioning` is off, enabled or suspended. `parts_max` is
-    the largest number of parts in a multipart upload. `repeat_share` of the puts send bytes that were written before,
-    to any key.
-
-    `wait_max_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
-    (`tracegen/systems/amberio/unnoticed.py`). 0: no such check.
-
-    `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
-    """
-
-    api: str = "native"
-    versioning: str = "off"
-    encryption: str = "off"
-    """The default of the bucket: off, or AES256."""
-    clients_per_node: int = 3
-    loop: str = "closed"
+    workload: str = ""
+    model: str = ""
+    count: int = 0
     rate_per_s: float = 200.0
-    think_ms: float = 10.0
-    keys: int = 40
-    hot_keys: int = 4
-    hot_share: float = 0.4
-    roam: float = 0.2
-    deadline_s: float = 0.7
-    retries: int = 2
-    wait_max_s: float = 0.0
-    settings_every_s: float = 0.0
-    mix: Mapping[str, float] = field(default_factory=lambda: {"put": 40.0, "get": 50.0, "delete": 4.0, "list": 1.0})
-    parts_max: int = 1
-    repeat_share: float = 0.0
-    sizes: tuple[SizeRange, ...] = (SizeRange(95, 16, 2000), SizeRange(5, 66_000, 200_000))
+    check_timeout_s: float = 120.0
 
-    @property
-    def key_names(self) -> tuple[str, ...]:
-        """All keys, the hot ones first. Some continue the key before them, like the objects in a folder."""
-        return tuple(
-            f"k{number - 1:03}/{number}" if number % FOLDER_EVERY == FOLDER_EVERY - 1 else f"k{number:03}"
-            for number in range(self.keys)
+    @classmethod
+    def read(cls, reader: TableReader) -> Self:
+        """The reader collects errors."""
+        load = cls(
+            workload=reader.text("workload") if reader.has("workload") else "",
+            model=reader.text("model") if reader.has("model") else "",
+            count=reader.integer("count", 0, 0, 500),
+            rate_per_s=reader.number("rate_per_s", cls.rate_per_s, 1, 1e6),
+            check_timeout_s=reader.number("check_timeout_s", cls.check_timeout_s, 1, 1e6),
         )
+        reader.finish()
+        return load
+
+
+@dataclass(frozen=True)
+class Rotation:
+    """The table `[rotation]`: these faults take turns, each for about `for_s`, once the system has recovered."""
+
+    faults: tuple[str, ...] = ()
+    for_s: float = 2.0
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """A scenario. If `operations` lists the clients' load, the workload only has their API and time-outs."""
+    """It has either `faults`, which are planned for certain times and may overlap, or a `rotation`.
+
+    `system` is a plug-in's name or path, and `options` override its defaults. `nodes` are those that it then has.
+    """
 
     name: str
     says: str
-    group: str
-    duration_s: float
-    seed: int
-    cluster: ClusterShape
-    workload: Workload
-    faults: tuple[FaultSpec, ...]
-    path: Path
-    operations: tuple[Listed, ...] = ()
-    prefix: str = ""
-    archive: ArchiveShape = NO_ARCHIVE
+    group: str = "more"
+    duration_s: float = 20.0
+    seed: int = 1
+    _: KW_ONLY
+    faults: tuple[FaultSpec, ...] = ()
+    rotation: Rotation | None = None
+    clients: ClientLoad = field(default_factory=ClientLoad)
+    system: str = ""
+    options: Mapping[str, str] = field(default_factory=dict)
+    nodes: tuple[str, ...] = ()
+    path: Path = Path()
 
     @property
-    def keys(self) -> tuple[str, ...]:
-        """All keys that clients use, the most used first."""
-        names = operations.keys(self.operations) if self.operations else self.workload.key_names
-        return tuple(self.key_prefix + name for name in names)
+    def is_scripted(self) -> bool:
+        """Is each operation listed with its time? Then faults cannot wait for more load."""
+        return False
 
     @property
-    def key_prefix(self) -> str:
-        """The prefix of all keys: the scenario's name and a slash by default."""
-        return self.prefix or f"{self.name}/"
+    def archive_lifetime_s(self) -> float | None:
+        """How long a request to the system's S3 archive stays valid; None if there is no such archive."""
+        return None
 
-    @property
-    def bucket(self) -> str:
-        """The bucket of S3 clients: the part of the key prefix before its first slash."""
-        return self.key_prefix.partition("/")[0]
+    def tables(self) -> dict[str, object]:
+        """The keys and tables of its file that describe cluster and load."""
+        return {"clients": {name: value for name, value in asdict(self.clients).items() if value}}
 
-
-def names() -> list[str]:
-    """The scenarios that come with the harness, by group and name."""
-    found = [load(path) for path in SCENARIOS.glob("*/*.toml")]
-    return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
-
-
-def find(name_or_path: str) -> Scenario:
-    """The scenario with this name, or in this file.
-
-    Raises ScenarioError if there is none, or if the file has errors (all of them are listed).
-    """
-    path = Path(name_or_path)
-    if path.suffix == ".toml":
-        if not path.is_file():
-            raise ScenarioError(f"{path}: no such file")
-        return load(path)
-    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
-    if name_or_path not in files:
-        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(names())}")
-    return load(files[name_or_path])
-
-
-def load(path: Path) -> Scenario:
-    """Read and validate a file. Raises ScenarioError with one line per error."""
-    try:
-        text = path.read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        raise ScenarioError(f"{path}: cannot be read: {error}") from error
-    try:
-        table = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ScenarioError(f"{path}: is not TOML: {error}") from error
-    return parse(table, path)
-
-
-def parse(table: Mapping[str, object], path: Path) -> Scenario:
-    """Validate a whole scenario. Raises ScenarioError with one line per error."""
-    faults: list[str] = []
-    reader = TableReader(table, "", faults)
-    cluster = _cluster(reader.table("cluster"))
-    duration_s = reader.number("duration_s", 10.0, 1.0, DURATION_S_MAX)
-    workload = _workload(reader.table("workload"), is_listed=reader.has("operations"))
-    kinds = operations.KINDS_OF[workload.api]
-    name = reader.text("name")
-    prefix = reader.text("prefix", "-") if reader.has("prefix") else ""
-    archive = read_archive(reader.table("archive"), prefix or f"{name}/")
-    scenario = Scenario(
-        name=name,
-        says=reader.text("says"),
-        group=reader.text("group", "more"),
-        duration_s=duration_s,
-        seed=reader.integer("seed", 1, 0, 2**32),
-        cluster=cluster,
-        workload=workload,
-        faults=tuple(read_fault(entry, cluster.node_ids, archive, duration_s) for entry in reader.tables("faults")),
-        path=path,
-        operations=operations.read_all(reader.tables("operations"), cluster.node_ids, duration_s, kinds),
-        prefix=prefix,
-        archive=archive,
-    )
-    if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
-        key = "prefix" if scenario.prefix else "name"
-        reader.fault(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
-    if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
-        reader.fault("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
-    if cluster.drill in DRILLS[1:] and workload.api != "s3":
-        reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
-    if cluster.drill.startswith("archive") and archive.kind != "s3":
-        reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs [archive] kind = "s3"')
-    if archive.holds and (wrong := _no_import(scenario)):
-        reader.fault("archive.holds", f"is {archive.holds}", wrong)
-    reader.finish()
-    if faults:
-        raise ScenarioError("\n".join(f"{path}: {fault}" for fault in faults))
-    return scenario
-
-
-def _no_import(scenario: Scenario) -> str:
-    """Why clients of this scenario cannot be judged while the cluster imports objects; "" if they can."""
-    if scenario.archive.kind != "s3":
-        return 'the harness only puts objects into an S3: use kind = "s3"'
-    kinds = [each.kind for each in scenario.operations] or scenario.workload.mix
-    if set(kinds) & set(operations.LISTS):
-        return "a list has only what is imported: give a mix without lists"
-    return ""
-
-
-def _cluster(reader: TableReader) -> ClusterShape:
-    nodes = reader.integer("nodes", 3, 1, NODES_MAX)
-    factor = reader.integer("factor", min(3, nodes), 1, NODES_MAX)
-    if factor > nodes:
-        reader.fault("factor", f"is {factor}", f"there are {nodes} nodes: use 1 to {nodes}")
-    least = reader.integer("min_write_replicas", factor // 2 + 1, 1, NODES_MAX)
-    if least > factor:
-        reader.fault("min_write_replicas", f"is {least}", f"the factor is {factor}: use 1 to {factor}")
-    shape = ClusterShape(
-        nodes,
-        factor,
-        least,
-        heal_every_s=reader.number("heal_every_s", ClusterShape().heal_every_s, 0.0, 3600.0),
-        disks_per_node=reader.integer("disks_per_node", 1, 1, DISKS_MAX),
-        parts_grace_s=reader.number("parts_grace_s", ClusterShape().parts_grace_s, 0.0, 86_400.0),
-        tombstone_grace_s=reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0),
-        slots=reader.integer("slots", 0, 0, SLOTS_MAX),
-        limits=reader.choice("limits", "usual", ("usual", "small")),
-        racks=reader.integer("racks", 0, 0, NODES_MAX),
-        drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
-        spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
-        changes=reader.text("changes", "none"),
-        engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
-        apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
-        code=read_code(reader, "code", "none"),
-        later_code=read_code(reader, "later_code", "same"),
-    )
-    reader.finish()
-    return shape
-
-
-OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "wait_max_s", "settings_every_s")
-"""The fields of a workload that count beside listed operations."""
-_BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
-
-
-def _workload(reader: TableReader, *, is_listed: bool) -> Workload:
-    usual = Workload()
-    for key in reader.keys if is_listed else ():
-        if key not in OF_LISTED:
-            reader.fault(key, "does nothing beside [[operations]]", f"leave it out; {', '.join(OF_LISTED)} counts")
-    keys = reader.integer("keys", usual.keys, 1, KEYS_MAX)
-    hot_keys = reader.integer("hot_keys", min(usual.hot_keys, keys), 0, KEYS_MAX)
-    if hot_keys > keys:
-        reader.fault("hot_keys", f"is {hot_keys}", f"there are {keys} keys: use 0 to {keys}")
-    api = reader.choice("api", usual.api, APIS)
-    for key in filter(reader.has, () if api == "s3" else ("versioning", "encryption")):
-        reader.fault(key, f"does nothing for {api}", 'leave it out; it is for api = "s3"')
-    workload = Workload(
-        api=api,
-        versioning=reader.choice("versioning", usual.versioning, VERSIONING),
-        encryption=reader.choice("encryption", usual.encryption, ("off", "AES256")),
-        clients_per_node=reader.integer("clients_per_node", usual.clients_per_node, 1, 64),
-        loop=reader.choice("loop", usual.loop, ("closed", "open")),
-        rate_per_s=reader.number("rate_per_s", usual.rate_per_s, 0.1, 100_000),
-        think_ms=reader.number("think_ms", usual.think_ms, 0, 60_000),
-        keys=keys,
-        hot_keys=hot_keys,
-        hot_share=reader.number("hot_share", usual.hot_share if hot_keys else 0.0, 0, 1),
-        roam=reader.number("roam", usual.roam, 0, 1),
-        deadline_s=reader.number("deadline_s", usual.deadline_s, 0.05, 60),
-        retries=reader.integer("retries", usual.retries, 0, 10),
-        wait_max_s=reader.number("wait_max_s", usual.wait_max_s, 0, 60),
-        settings_every_s=reader.number("settings_every_s", usual.settings_every_s, 0, 60),
-        mix=reader.weights("mix", operations.KINDS_OF[api], usual.mix),
-        parts_max=reader.integer("parts_max", usual.parts_max, 1, operations.PARTS_MAX),
-        repeat_share=reader.number("repeat_share", usual.repeat_share, 0, 1),
-        sizes=tuple(_size(entry) for entry in reader.tables("sizes")) or usual.sizes,
-    )
-    reader.finish()
-    return workload
-
-
-def _size(reader: TableReader) -> SizeRange:
-    weight = reader.number("weight", 1.0, 0.0, 1e6)
-    low = reader.integer("min_bytes", 0, 0, SIZE_BYTES_MAX)
-    high = reader.integer("max_bytes", max(low, 1024), 0, SIZE_BYTES_MAX)
-    if high < low:
-        reader.fault("max_bytes", f"is {high}", f"min_bytes is {low}: use {low} or more")
-    reader.finish()
-    return SizeRange(weight, low, high)
+    def unsupported_on(self, backend: str) -> Iterator[str]:
+        """What it needs that the backend lacks, besides the capabilities of its faults."""
+        yield from ()

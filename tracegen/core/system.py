@@ -4,28 +4,31 @@ A plug-in is ordinary blocking code. The harness calls it from threads, so any d
 docs/verify/systems.md.
 """
 
+import random
 import signal
 import socket
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
+from checker.history import Operation
+from checker.progress import Notify
+from tracegen.core.calling import call
+from tracegen.core.cluster import ArchiveBehind, Cluster, Existing, PluginCluster
+from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
-
-if TYPE_CHECKING:
-    from tracegen.systems.control import Control
-    from tracegen.systems.workloads import Workload
+from tracegen.core.reading import TableReader
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import ClientLoad, Scenario
+from tracegen.core.workload import Suite
 
 CONNECT_S: Final = 1.0
 
 
 class Refused(Exception):
     """Raised by `invoke` if the operation certainly had no effect, and never will. If in doubt, raise anything else."""
-
-
-class NoEffect(Exception):
-    """Raised by a system's own fault if it did not take effect."""
 
 
 class Address(NamedTuple):
@@ -49,6 +52,8 @@ class Node:
     """By port name: where the node must listen. Clients connect here."""
     advertised: Mapping[str, Address]
     """By port name: where other nodes must connect. It is a proxy, at which the harness breaks the network."""
+    routes: Mapping[str, Address]
+    """By peer, if the system has a `probe_path`: an address of its first port for this node alone, if it needs one."""
     data: Path
     """Its data directory, empty at first. Disk faults hit this one."""
     home: Path
@@ -91,6 +96,70 @@ class Client:
         """Release its connections."""
 
 
+class ClientSession(Protocol):
+    """One client as a generator sees it."""
+
+    draw: random.Random
+    memory: dict[str, Any]
+    """Whatever this client wants to keep from one step to the next."""
+
+    def invoke(self, function: str, key: str = "", argument: Any = None) -> Operation:
+        """Carry out an operation, and return it as it is recorded, with `outcome` and `result`."""
+
+    def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
+        """Repeat an operation until it is ok; after an unknown outcome only if `is_repeatable`. Raises HarnessError."""
+
+    def unique(self) -> int:
+        """An integer that no client has had before."""
+
+    def key(self, name: str = "") -> str:
+        """One of the few keys that all clients contend for at the moment, or the run's key of this name."""
+
+    def used_keys(self) -> list[str]:
+        """All keys that any client has had."""
+
+
+def _nothing(session: ClientSession) -> None:
+    pass
+
+
+def _changes(operation: Operation) -> bool:
+    return operation.argument is not None and operation.result is not False
+
+
+@dataclass(frozen=True)
+class Generator:
+    """Each client repeats `step`. `first` runs once before that, and `last` at each node after all faults are repaired.
+
+    `model` is the name of a model, or a Python file relative to the plug-in. `is_write` says whether an ok operation
+    changed anything: the next fault waits for such a one.
+    """
+
+    name: str
+    model: str
+    step: Callable[[ClientSession], None]
+    last: Callable[[ClientSession], None] = _nothing
+    first: Callable[[ClientSession], None] = _nothing
+    is_write: Callable[[Operation], bool] = _changes
+
+
+@dataclass(frozen=True)
+class ContainerOptions:
+    """Further settings of the nodes' containers."""
+
+    machine_image: str | None = None
+    """An image with python3 and iptables. With it and a `probe_path`, packet filters break links instead of proxies."""
+    replaces_entry_point: bool = False
+    """`System.command` is the whole command, and starts in the node's home."""
+    capabilities: Sequence[str] | None = None
+    """The only Linux capabilities that a node has; by default, Docker's."""
+    faketime: str | None = None
+    """The path of libfaketime in the image; by default, this machine's is mounted."""
+    read_only: Sequence[Path] = ()
+    writable: Sequence[Path] = ()
+    """Further paths of this machine that nodes see."""
+
+
 class System:
     """A system under test. Derive from it; most systems need only `command` and `client`."""
 
@@ -100,10 +169,10 @@ class System:
     """Further processes, such as monitors. Built-in faults spare them; in a partition they are with the majority."""
     ports: Sequence[str] = ("client",)
     """The names of each node's TCP ports. The harness chooses the numbers."""
-    workloads: Sequence["str | Workload"] = ("register",)
-    """What its clients can do: names from `workloads.WORKLOADS`, or workloads of its own. The first is the default."""
+    workloads: Sequence[str | Generator] = ("register",)
+    """What its clients can do: names from `clients.generators`, or its own generators. The first is the default."""
     faults: Sequence[str] = ("kill", "pause")
-    """The faults that it claims to bear: names from `faults.KINDS`, or from `own_faults`."""
+    """The faults that it claims to bear: names from `faults.registry.PRESETS`, or from `own_faults`."""
     options: Mapping[str, str] = {}
     """Its settings with their defaults, which `--set NAME=VALUE` overrides."""
     manifest: str | Path | None = None
@@ -115,11 +184,12 @@ class System:
     """The numbers of the ports that the image does not let the harness choose."""
     volume: str | None = None
     """Where the image expects its data directory, if it cannot be told."""
+    container: ContainerOptions = ContainerOptions()
     running_at: Mapping[str, str] = {}
     """For a system that runs already: its nodes, with the `host:port` of each. Only its own faults can hit it."""
 
     user: str | None = None
-    """If the harness is root, nodes run as this local user, who owns their directories."""
+    """If the harness is root, nodes run as this local user or numeric id, who owns their directories."""
     starts_in_order: bool = False
     """At the first start, each node waits until the one before it is ready. Helpers come last."""
     stop_signal: signal.Signals = signal.SIGTERM
@@ -127,8 +197,15 @@ class System:
     ready_s: float = 60.0
     """How long a node may take to start, and the system to serve clients again after a fault."""
 
-    cluster: Mapping[str, Node]
-    """All nodes and helpers by name. The harness sets it after `__init__`, and before it calls anything else."""
+    exits_cleanly: bool = False
+    """Its nodes always start, never end by themselves, and exit with 0 when asked to stop; else a run is refused."""
+    probe_path: str | None = None
+    """An HTTP path that nodes serve on their first port. Links are then probed end to end; nodes must use `routes`."""
+    simulator: str | None = None
+    """For the backend sim: "module:function", which calls the runner's `execute` with a simulated cluster."""
+
+    cluster: Mapping[str, Node] = {}
+    """All nodes and helpers by name. The harness sets it before it prepares the first one."""
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         """`folder` contains the plug-in. An override may set the attributes above according to `self.options`."""
@@ -137,6 +214,13 @@ class System:
         self.name = name
         self.folder = folder
         self.options = {**self.options, **options}
+        self.overrides = dict(options)
+        self.source = name
+        """The name or path by which a scenario file finds it."""
+
+    @property
+    def node_names(self) -> tuple[str, ...]:
+        return tuple(self.running_at or self.nodes)
 
     def prepare(self, node: Node) -> None:
         """Called before each start of a node: write its configuration, or initialise an empty data directory."""
@@ -173,6 +257,36 @@ class System:
         """The event in a line of the node's log, if there is one. Not needed if nodes write to `node.traces`."""
         return None
 
-    def own_faults(self) -> Mapping[str, Callable[["Control"], str]]:
-        """Its own faults by name. Each returns its evidence or raises NoEffect; the harness then repairs everything."""
+    def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
+        """Its own faults by name. Each returns its evidence or raises NoEffect; the harness then heals its targets."""
         return {}
+
+    # The rest is for systems with scenario tables, workloads or checkers of their own.
+
+    def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
+        """Add a file's tables about cluster and load to the scenario. The reader collects errors."""
+        return self.bound(replace(scenario, clients=ClientLoad.read(reader.table("clients"))))
+
+    def bound(self, scenario: Scenario) -> Scenario:
+        """The scenario for this system, with its options and nodes."""
+        return replace(scenario, system=self.source, options=self.overrides, nodes=self.node_names)
+
+    def own_suite(self, scenario: Scenario) -> Suite | None:
+        """The workloads and checkers of a scenario, in place of its `Client`s and their model."""
+        return None
+
+    def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
+        """Called before a cluster is made. It may set the attributes above, or build an image."""
+
+    def running_archive(
+        self, cluster: PluginCluster, existing: Sequence[Existing]
+    ) -> AbstractAsyncContextManager[ArchiveBehind | None]:
+        """The S3 archive behind its nodes, if any, with these objects. It outlives the nodes."""
+        return nullcontext()
+
+    async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
+        """The node that a fault with the target "coordinator" hits: by default, the leader. Raises HarnessError."""
+        leader = await call(self.leader)
+        if leader is None or leader not in cluster.nodes:
+            raise HarnessError(f"{self.name} names no leader among its nodes")
+        return leader

@@ -1,40 +1,154 @@
-"""Common code of the faults between nodes and the archive: the routes hit, and the requests affected."""
+"""Faults on the routes from the nodes to their S3 archive."""
 
-from collections.abc import Sequence
+import asyncio
+from typing import ClassVar, Final
 
-from tracegen.backends.archive.interface import ArchiveBehind, Way
+from tracegen.core.cluster import ArchiveBehind, Cluster, Crossing, WayFaults
 from tracegen.core.errors import HarnessError
-from tracegen.core.nemesis import FaultContext, Seen
+from tracegen.core.nemesis import PROBE_TIMEOUT_S, Capability, Effect, Nemesis, per_node
 
 
-def behind(context: FaultContext) -> ArchiveBehind:
-    """The archive of the scene's cluster. Raises HarnessError if there is none that can be broken."""
-    archive = context.cluster.archive
-    if archive is None:
-        raise HarnessError(f'{context.spec.nemesis} needs an archive of kind s3; set [archive] kind = "s3"')
-    return archive
+class _ArchiveFault(Nemesis[Cluster]):
+    needs = Capability.ARCHIVE
+    may_hit_all = True
+
+    @property
+    def archive(self) -> ArchiveBehind:
+        if self.cluster.archive is None:
+            raise HarnessError(f'{self.name} needs an archive of kind s3; set [archive] kind = "s3"')
+        return self.cluster.archive
+
+    @property
+    def routes(self) -> list[WayFaults]:
+        return [self.archive.way(node).faults for node in self.nodes]
+
+    async def probe(self, timeout_s: float) -> dict[str, Crossing]:
+        """Send a request as each target would."""
+        results = await asyncio.gather(*(self.archive.try_way(node, timeout_s) for node in self.nodes))
+        return dict(zip(self.nodes, results, strict=True))
+
+    def end_hanging_requests(self) -> None:
+        for node in self.nodes:
+            self.archive.end_hanging_requests(node)
 
 
-def ways(context: FaultContext) -> list[Way]:
-    """The routes of the nodes that are hit."""
-    return [behind(context).way(node) for node in context.nodes]
+class ArchiveDown(_ArchiveFault):
+    """An outage: `reset` refuses connections, and `stall` never responds."""
+
+    name = "archive_down"
+    parameters = ("how",)
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            route.outage = "refuses" if self.spec.how == "reset" else "silent"
+
+    async def hold(self) -> Effect:
+        probes = await self.probe(PROBE_TIMEOUT_S)
+        hits = await self.count_until_end(lambda node: self.archive.way(node).done["outage"])
+        wanted = "broken" if self.spec.how == "reset" else "stalled"
+        details = (f"{node} {probe}, {hits[node]} requests of its own" for node, probe in probes.items())
+        return Effect(all(probe.result == wanted for probe in probes.values()), "; ".join(details))
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            route.outage = None
+        self.end_hanging_requests()
 
 
-def end_hanging_requests(context: FaultContext) -> None:
-    """The fault is over: end all requests that wait for an answer which will never come."""
-    for node in context.nodes:
-        behind(context).end_hanging_requests(node)
+class ArchiveSlow(_ArchiveFault):
+    """Each request is delayed."""
+
+    name = "archive_slow"
+    parameters = ("delay_ms", "delay_jitter_ms")
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            route.slow_s, route.slow_jitter_s = self.spec.delay_ms / 1000, self.spec.delay_jitter_ms / 1000
+
+    async def hold(self) -> Effect:
+        spec = self.spec
+        # with a margin for a busy machine
+        probes = await self.probe(4 * PROBE_TIMEOUT_S + 2 * (spec.delay_ms + spec.delay_jitter_ms) / 1000)
+        await self.wait_out()
+        are_late = all(each.result == "answered" and each.took_ms >= spec.delay_ms for each in probes.values())
+        return Effect(are_late, per_node("{}", probes))
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            route.slow_s = route.slow_jitter_s = 0.0
 
 
-async def watch(context: FaultContext, fault: str) -> Seen:
-    """Wait until the fault is over. It took effect if it hit any request; not every node needs to have sent one."""
-    before = counts(context, fault)
-    await context.wait_out()
-    hits = [now - then for now, then in zip(counts(context, fault), before, strict=True)]
-    details = (f"{node} {count}" for node, count in zip(context.nodes, hits, strict=True))
-    return Seen(sum(hits) > 0, "requests to the archive that met it: " + ", ".join(details))
+class _RequestFault(_ArchiveFault):
+    """Hits a share of the requests. It takes effect if it hits any: not every node needs to have sent one."""
+
+    parameters: ClassVar[tuple[str, ...]] = ("share",)
+    setting: ClassVar[str]
+    """Its field of `WayFaults`."""
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            setattr(route, self.setting, self.spec.share)
+
+    async def hold(self) -> Effect:
+        hits = await self.count_until_end(lambda node: self.archive.way(node).done[self.setting])
+        return Effect(any(hits.values()), f"requests to the archive that it hit: {per_node('{}', hits)}")
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            setattr(route, self.setting, 0.0)
 
 
-def counts(context: FaultContext, fault: str) -> Sequence[int]:
-    """For each node, how many requests this fault has hit so far."""
-    return [way.done[fault] for way in ways(context)]
+class ArchiveThrottle(_RequestFault):
+    """Some requests are refused with 503 SlowDown, and have no effect."""
+
+    name = "archive_throttle"
+    setting = "throttle"
+
+
+class ArchiveLostResponse(_RequestFault):
+    """Some requests are executed, but their senders get no response."""
+
+    name = "archive_lost_response"
+    setting = "lose"
+
+    async def heal(self) -> None:
+        await super().heal()
+        self.end_hanging_requests()
+
+
+class ArchiveCut(_RequestFault):
+    """Connections break in the middle of the body of a request or a response."""
+
+    name = "archive_cut"
+    setting = "cut"
+
+
+class ArchiveLate(_RequestFault):
+    """Some writes are held back, and arrive after writes that were sent later; possibly after the fault is over."""
+
+    name = "archive_late"
+    setting = "late"
+    parameters = ("share", "late_s")
+
+    async def inject(self) -> None:
+        await super().inject()
+        for route in self.routes:
+            route.late_s = self.spec.late_s
+
+
+class ArchiveRefuse(_RequestFault):
+    """The archive denies access to some keys, always the same ones."""
+
+    name = "archive_refuse"
+    setting = "refuse"
+
+
+NEMESES: Final = (
+    ArchiveDown,
+    ArchiveSlow,
+    ArchiveThrottle,
+    ArchiveLostResponse,
+    ArchiveCut,
+    ArchiveLate,
+    ArchiveRefuse,
+)

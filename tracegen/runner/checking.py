@@ -1,16 +1,30 @@
-"""Asks the checker for a verdict on a run. The checker is a separate command, which writes verdict.json."""
+"""Runs the checkers of a run, and has the usual ones: a model for the history, and `checker verify` for traces."""
 
 import asyncio
+import shutil
 import signal
 import sys
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
 from typing import Final
 
+import msgspec
+from msgspec.structs import replace
+
 from checker.errors import CannotCheck
-from checker.verdict import Verdict, read_verdict
-from tracegen.core.errors import HarnessError
+from checker.history import check_history, find_model, read_history
+from checker.report import write_reports
+from checker.verdict import TRACE, Check, Verdict, read_verdict, run_check
+from tracegen.core.calling import call
+from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import Generator, Node, System
+from tracegen.core.workload import Checker
+from tracegen.runner.report import read_report
 
 ACCEPTED: Final = 0
 REFUSED: Final = 1
@@ -29,6 +43,77 @@ class Checked:
     exit_code: int
     text: str
     seconds: float
+
+
+async def check(checkers: Sequence[Checker], run_paths: RunPaths) -> Verdict:
+    """The verdict of these checkers and of the run's own report. It is written with its reports."""
+    start_s, report = time.monotonic(), read_report(run_paths)
+    verdict, *others = [await checker(run_paths) for checker in checkers]
+    for other in others:
+        verdict = verdict.extended(*other.checks, notes=other.notes, about=other.about)
+    if not report.manifest:  # or `checker verify` has read the report
+        about = {**report.options, "system": report.system, "seed": str(report.seed)}
+        verdict = verdict.extended(run_check(report.problems, report.inadequate), notes=report.crashes, about=about)
+    stages = verdict.stages | {"total": round(time.monotonic() - start_s, 3)}
+    verdict = replace(verdict, run=str(run_paths.root), stages=stages)
+    write_reports(verdict, run_paths.root)
+    return verdict
+
+
+async def checker_verify(run_paths: RunPaths) -> Verdict:
+    """The checker of a run whose report names its manifest."""
+    return (await verify(run_paths)).verdict
+
+
+def plugin_checkers(system: System, generator: Generator, scenario: Scenario) -> list[Checker]:
+    """The system's manifest, if it has one, and the generator's model. Raises HarnessError for an unknown model."""
+    own = str(system.folder / generator.model) if generator.model.endswith(".py") else generator.model
+    try:
+        model = find_model(scenario.clients.model or own)
+    except CannotCheck as error:
+        raise HarnessError(str(error)) from None
+
+    async def check_model(run_paths: RunPaths) -> Verdict:
+        history = read_history(run_paths.root)
+        found = await call(check_history, model, history, scenario.clients.check_timeout_s, timeout_s=None)
+        hint = "a fault near an anomaly need not be its cause; try again with --faults none"
+        return Verdict(
+            checks=[replace(found, reasons=[redacted(reason, system.options) for reason in found.reasons])],
+            notes=[hint] if found.anomalies and history.faults else [],
+            about={"workload": generator.name},
+        )
+
+    return [check_model] if system.manifest is None else [partial(_check_events, system), check_model]
+
+
+async def _check_events(system: System, run_paths: RunPaths) -> Verdict:
+    """Check what the nodes have traced or logged, in a view of the run that has only the traces."""
+    view, manifest = RunPaths(run_paths.root / "spec"), str(system.folder / str(system.manifest))
+    try:
+        for node in system.cluster.values():
+            await call(_extract_events, system, node)
+        shutil.rmtree(view.root, ignore_errors=True)
+        view.root.mkdir()
+        view.traces.symlink_to(Path("..") / run_paths.traces.name)
+        for file in run_paths.traces.iterdir():  # a manifest with `[log]` looks for its files here
+            (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
+        with view.run.open("xb") as described:
+            described.write(msgspec.json.encode({"id": run_paths.root.name, "manifest": manifest, "traces_only": True}))
+        return (await verify(view, "--manifest", manifest)).verdict
+    except HarnessError as error:
+        return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
+
+
+def _extract_events(system: System, node: Node) -> None:
+    """Write the events in a node's log, if there are any, to a trace of its own."""
+    if not node.log.exists():
+        return
+    with node.log.open(encoding="utf-8", errors="replace") as log:
+        found = (system.event(node, line[:-1]) for line in log if line.endswith("\n"))  # a kill may cut the last short
+        lines = [msgspec.json.encode(event) + b"\n" for event in found if event is not None]
+    if lines:
+        with (node.traces / f"{node.name}.ndjson").open("ab") as trace:
+            trace.writelines(lines)
 
 
 async def verify(run_paths: RunPaths, *options: str) -> Checked:

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tracegen.core.scenario import Scenario
 from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.watch.reached import Reached
 
-Draw = Callable[[int], Scenario]
+Draw = Callable[[int], AmberioScenario]
 
 FRESH_SHARE: Final = 0.15
 FRESH_FIRST: Final = 8
@@ -31,7 +31,7 @@ GENERATION: Final = 16
 class CorpusEntry:
     """A scenario that reached something new, with everything that it reached and how often it has been varied."""
 
-    scenario: Scenario
+    scenario: AmberioScenario
     tuples: frozenset[Reached]
     varied: int = 0
 
@@ -52,7 +52,7 @@ class Guide:
     def reached(self) -> frozenset[Reached]:
         return frozenset(self._counts)
 
-    def next(self, seed: int) -> Scenario:
+    def next(self, seed: int) -> AmberioScenario:
         """The scenario for the run with this seed."""
         if len(self._used) < FRESH_FIRST or not self._known or self._rng.random() < FRESH_SHARE:
             self._used[seed] = ()
@@ -71,7 +71,7 @@ class Guide:
             varied, name=f"swarm-{seed}", says=f"What seed {seed} makes of {known.scenario.name}.", seed=seed
         )
 
-    def report(self, seed: int, scenario: Scenario, tuples: Iterable[Reached]) -> frozenset[Reached]:
+    def report(self, seed: int, scenario: AmberioScenario, tuples: Iterable[Reached]) -> frozenset[Reached]:
         """Report what a run reached. Returns the part that is new."""
         found = frozenset(tuples)
         new = found - self._counts.keys()

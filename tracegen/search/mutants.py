@@ -19,12 +19,12 @@ from typing import Final, TypeVar
 import msgspec
 
 from checker.progress import Notify
-from tracegen.backends.choice import can_do
-from tracegen.core import scenario as scenarios
 from tracegen.mutants import catalogue
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
+from tracegen.runner.backends import can_do
 from tracegen.search.isolation import HUNG, run_isolated
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of, find_target
 

@@ -13,9 +13,9 @@ from typing import Any, Literal
 
 import msgspec
 
+from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import Call, Client, Node, System
-from tracegen.systems.control import Control
 from tracegen.systems.templates import Request, Variables, render
 
 

@@ -5,16 +5,19 @@ import importlib.util
 import inspect
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib import metadata
 from pathlib import Path
 from types import ModuleType
-from typing import Final
+from typing import Any, Final
 
 from checker.resources import package_directory
-from tracegen.core.errors import HarnessError
+from tracegen.core.calling import describe
+from tracegen.core.errors import HarnessError, ScenarioError
+from tracegen.core.scenario import ClientLoad, Rotation, Scenario
 from tracegen.core.system import System
-from tracegen.systems.calling import describe
+from tracegen.runner.scenario_file import parse_scenario, read_toml
+from tracegen.systems.amberio.scenario import scenario_path
 from tracegen.systems.declared import DeclaredSystem
 
 ENTRY_POINTS: Final = "amberio.systems"
@@ -23,6 +26,8 @@ HERE: Final = package_directory("tracegen.systems")
 SHIPPED_IN: Final = (HERE, package_directory("amberio_examples"))
 FILES: Final = ("system.py", "system.toml")
 """A folder is a plug-in if it has one of these."""
+DEFAULT: Final = "amberio"
+TOY: Final = HERE / "toy"
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 
 
@@ -37,11 +42,55 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
         else:
             loaded = _only_system(_module(source))(name, source.parent, options or {})
         _validate(loaded)
+        loaded.source = str(Path(system).resolve()) if _file(Path(system)) else system
     except HarnessError:
         raise
     except (Exception, SystemExit) as error:
         raise HarnessError(f"{system} cannot be loaded: {describe(error)}") from error
     return loaded
+
+
+def load_scenario(
+    name_or_path: str, system: str | None = None, options: Mapping[str, str] | None = None
+) -> tuple[System, Scenario]:
+    """A scenario and its system. `system` and `options` take precedence over the file's. Raises HarnessError."""
+    path = scenario_path(name_or_path)
+    named, defaults = system_named_in(path)
+    beside = path.parent / named
+    loaded = load(
+        system or (str(beside) if named != DEFAULT and _file(beside) else named), {**defaults, **(options or {})}
+    )
+    return loaded, scenario_for(loaded, path)
+
+
+def system_named_in(path: Path) -> tuple[str, dict[str, str]]:
+    """The system and the options in a scenario file. Raises ScenarioError."""
+    table = read_toml(path)
+    system, options = table.get("system", DEFAULT), table.get("options", {})
+    if not isinstance(system, str) or not isinstance(options, dict):
+        raise ScenarioError(f"{path}: `system` must be a plug-in's name or path, and `options` a table")
+    return system, {name: str(value) for name, value in options.items()}
+
+
+def scenario_for(system: System, path: Path) -> Scenario:
+    """The scenario in this file, whichever system it names. Raises ScenarioError."""
+    return parse_scenario(read_toml(path), path, system.read_scenario, system.own_faults())
+
+
+def default_scenario(
+    system: System,
+    faults: Sequence[str] | None = None,
+    duration_s: float = Scenario.duration_s,
+    fault_s: float = Rotation.for_s,
+    **clients: Any,
+) -> Scenario:
+    """These faults in turn, or those that the system declares. `clients` are fields of `ClientLoad`."""
+    if faults is None:
+        faults = [kind for kind in system.faults if kind in system.own_faults() or not system.running_at]
+    rotation = Rotation(tuple(dict.fromkeys(faults)), fault_s)
+    says = f"In turn: {', '.join(rotation.faults)}." if faults else "No faults."
+    scenario = Scenario(system.name, says, duration_s=duration_s, rotation=rotation, clients=ClientLoad(**clients))
+    return system.bound(scenario)
 
 
 def shipped() -> dict[str, Path]:
@@ -50,7 +99,8 @@ def shipped() -> dict[str, Path]:
 
 
 def _find(system: str) -> tuple[str, Path | type[System]]:
-    if file := _file(Path(system).resolve()) or shipped().get(system):
+    nearby = None if system == DEFAULT else _file(Path(system).resolve())  # no folder takes the default's place
+    if file := nearby or shipped().get(system):
         return file.parent.name if file.name in FILES else file.stem, file
     installed = metadata.entry_points(group=ENTRY_POINTS)
     if system not in installed.names:
@@ -94,7 +144,7 @@ def _validate(system: System) -> None:
         value = getattr(system, attribute)
         if isinstance(value, str) or (not value and attribute in ("nodes", "ports")):
             raise HarnessError(f"{system.name}: {attribute} is {value!r}; use a list of names")
-    names = [*(system.running_at or system.nodes), *system.helpers]
+    names = [*system.node_names, *system.helpers]
     for name in names:
         if not NAME.fullmatch(name) or names.count(name) > 1:
             raise HarnessError(f"{system.name}: a node is called {name!r}; use distinct names of letters and digits")

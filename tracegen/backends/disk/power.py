@@ -17,8 +17,6 @@ MOUNTED_S: Final = 20.0
 RESPONSE_S: Final = 60.0
 ENDS_S: Final = 10.0
 POLL_S: Final = 0.01
-NEMESES: Final = frozenset({"power_cut", "bad_sectors"})
-"""The faults that need such a disk."""
 PARTS: Final = "parts/" + "[0-9a-f]" * 64
 """The files that get bad sectors: parts of bodies, named by their SHA-256."""
 

@@ -1,110 +1,106 @@
-"""The container of any node: start and stop, state and memory. A subclass creates it."""
+"""A node's container. There is a new one for each start: only the node's directories should survive."""
 
+import asyncio
 import signal
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from tracegen.backends.docker.engine import understood
 from tracegen.core.cluster import NodeState
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
-    from docker import DockerClient
     from docker.models.containers import Container
 
-END_S: Final = 60
 _KILLED_BY: Final = 128
 """If a signal ends a process, the engine reports this number plus the signal's as its exit code."""
+T = TypeVar("T")
 
 
-class ControlledContainer:
-    """A node's container. Its methods block, and raise HarnessError."""
+async def to_completion(work: Callable[[], T]) -> T:
+    """Run it in a thread, and wait even if cancelled: a container that appeared after the clean-up would stay."""
+    task = asyncio.create_task(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(task)
+    finally:
+        await task
 
-    def __init__(self, client: "DockerClient", node: str) -> None:
-        self.client = client
-        self.node = node
-        self.end_is_wanted = True
+
+class NodeContainer:
+    """A `NodeRunner`. `launch` starts a container with a command and an environment. Methods raise HarnessError."""
+
+    def __init__(self, launch: Callable[[Sequence[str], Mapping[str, str]], "Container"], log: Path) -> None:
+        self._launch = launch
+        self._log = log
+        self._logged_bytes = 0
         self._container: Container | None = None
 
-    def start(self) -> None:
-        if not self.is_gone():
-            raise HarnessError(f"{self.node} runs already; it cannot be started")
-        self.end_is_wanted = False
-        with understood():
-            self._made.start()
+    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
+        self._container = await to_completion(lambda: self._launch(command, environment))
+        self._logged_bytes = 0
 
-    def end(self, number: signal.Signals) -> int:
-        """Send this signal and wait. Returns the exit code as for a process: negative if a signal ended it."""
-        if self.is_gone():
-            raise HarnessError(f"{self.node} is gone: it cannot get {number.name}")
-        self.end_is_wanted = True
+    async def end(self, number: signal.Signals, timeout_s: float) -> int:
+        container = self._current
+        code = await asyncio.to_thread(self._end, number, timeout_s)
+        self._container = None
         with understood():
-            self._made.kill(number.name)
-            try:
-                code = int(self._made.wait(timeout=END_S)["StatusCode"])
-            except OSError as error:  # from requests: the time-out
-                raise HarnessError(f"{self.node} still runs {END_S} s after {number.name}") from error
-        return _KILLED_BY - code if code > _KILLED_BY else code
+            await asyncio.to_thread(container.remove, force=True, v=True)
+        return code
 
     def pause(self) -> None:
-        self._must_be("running", "be paused")
         with understood():
-            self._made.pause()
+            self._current.pause()
 
     def resume(self) -> None:
-        self._must_be("paused", "be resumed")
         with understood():
-            self._made.unpause()
+            self._current.unpause()
 
     def state(self) -> NodeState:
-        """As the engine reports it now."""
         if self._container is None:
             return "gone"
         with understood():
             self._container.reload()
-        match self._container.status:
-            case "running":
-                return "running"
-            case "paused":
-                return "paused"
-        return "gone"
-
-    def is_gone(self) -> bool:
-        return self.state() == "gone"
-
-    def has_died(self) -> bool:
-        """Did it end without being asked to?"""
-        return not self.end_is_wanted and self.is_gone()
+        states: dict[str, NodeState] = {"running": "running", "paused": "paused"}
+        return states.get(self._container.status, "gone")
 
     def exit_code(self) -> int:
-        return int(self._made.attrs["State"]["ExitCode"])
+        with understood(), self._log.open("ab") as log:
+            self._logged_bytes += log.write(self._current.logs()[self._logged_bytes :])
+        code = int(self._current.attrs["State"]["ExitCode"])
+        return _KILLED_BY - code if code > _KILLED_BY else code
 
     def memory(self) -> tuple[int, int]:
         """The size of its working set in bytes, and how often it has hit its memory limit so far."""
         with understood():
-            memory = self.client.api.stats(str(self._made.id), stream=False, one_shot=True)["memory_stats"]
+            memory = cast(dict[str, Any], self._current.stats(stream=False, one_shot=True))["memory_stats"]
         pages = memory.get("stats", {})
         # cgroups 1 and 2 use different names
         own = pages.get("rss", pages.get("anon", 0)) + pages.get("mapped_file", pages.get("file_mapped", 0))
         return int(own), int(memory.get("failcnt", 0))
 
     def limit_memory(self, limit_bytes: int) -> None:
-        """Set its memory limit."""
         with understood():
-            self.client.api.update_container(str(self._made.id), mem_limit=limit_bytes, memswap_limit=-1)
+            self._current.update(mem_limit=limit_bytes, memswap_limit=-1)
 
     def was_out_of_memory(self) -> bool:
         """Did the kernel kill it for lack of memory?"""
         with understood():
-            self._made.reload()
-        return bool(self._made.attrs["State"]["OOMKilled"])
+            self._current.reload()
+        return bool(self._current.attrs["State"]["OOMKilled"])
 
     @property
-    def _made(self) -> "Container":
+    def _current(self) -> "Container":
         if self._container is None:
-            raise HarnessError(f"{self.node} has no container yet")
+            raise HarnessError(f"{self._log.stem} has no container")
         return self._container
 
-    def _must_be(self, wanted: NodeState, what: str) -> None:
-        found = self.state()
-        if found != wanted:
-            raise HarnessError(f"{self.node} is {found}: it cannot {what}")
+    def _end(self, number: signal.Signals, timeout_s: float) -> int:
+        for each in (number, signal.SIGKILL):
+            with suppress(HarnessError), understood():  # it is gone already, or ignores the signal
+                self._current.kill(each.name)
+                self._current.wait(timeout=timeout_s)
+            if self.state() == "gone":
+                return self.exit_code()
+        raise HarnessError(f"{self._log.stem} still runs {timeout_s:g} s after SIGKILL")

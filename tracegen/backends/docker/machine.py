@@ -7,63 +7,39 @@ no rights over the network. This one has NET_ADMIN, to filter packets in the net
 import asyncio
 import json
 import socket
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from checker.resources import package_directory
-from tracegen.backends.docker.engine import Mark, understood
+from tracegen.backends.docker.engine import understood
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
-    from docker import DockerClient
     from docker.models.containers import Container
 
-AGENT: Final = package_directory("tracegen.backends.docker") / "agent.py"
-AGENT_THERE: Final = "/harness/agent.py"
+AGENT: Final = package_directory("tracegen.backends") / "agent.py"
 AGENT_PORT: Final = 7000
-DISK: Final = "/disk"
 RESPONSE_S: Final = 20.0
 UP_S: Final = 20.0
 POLL_S: Final = 0.02
+_RESET: Final = "-j REJECT --reject-with tcp-reset"
+PROBE_BYTES: Final = 1024 * 1024
+"""A disk with room for this much does not count as full."""
 
 
 class Machine:
     """One node's machine. `host` is the address of both."""
 
-    def __init__(self, node: str, host: str) -> None:
+    def __init__(self, node: str, host: str, container: "Container") -> None:
         self.node = node
         self.host = host
-        self._container: Container | None = None
+        self._container = container
         self._socket: socket.socket | None = None
 
     @property
     def network_mode(self) -> str:
         """The Docker network mode of a container that shares this machine's network."""
-        assert self._container is not None
         return f"container:{self._container.id}"
-
-    def start(self, client: "DockerClient", mark: Mark, image: str, network: str, binds: list[str]) -> None:
-        """Create and start the container. `until_up` waits until it is ready."""
-        with understood():
-            endpoint = client.api.create_endpoint_config(ipv4_address=self.host)
-            made = client.api.create_container(
-                image,
-                name=mark.name(f"{self.node}-machine"),
-                hostname=self.node,
-                entrypoint=["python3"],
-                command=[AGENT_THERE, str(AGENT_PORT), DISK],
-                user="0",
-                labels=mark.labels,
-                networking_config={"EndpointsConfig": {network: endpoint}},
-                host_config=client.api.create_host_config(
-                    binds=[f"{AGENT}:{AGENT_THERE}:ro", *binds],
-                    network_mode=network,
-                    cap_drop=["ALL"],
-                    cap_add=["NET_ADMIN", "NET_RAW", "DAC_OVERRIDE"],
-                    security_opt=["no-new-privileges"],
-                ),
-            )
-            self._container = client.containers.get(made["Id"])
-            self._container.start()
 
     async def until_up(self) -> None:
         """Wait until the agent accepts connections. Raises HarnessError with the container's output if it does not."""
@@ -75,17 +51,16 @@ class Machine:
                 return
             except OSError as error:
                 if clock() > end_s:
-                    assert self._container is not None
                     with understood():
                         output = self._container.logs(tail=5).decode("utf-8", "replace").strip()
                     raise HarnessError(
-                        f"the machine of {self.node} cannot be reached at {self.host} ({error}): the harness must run "
-                        f"where the engine runs; it said: {output}"
+                        f"{self.node}'s machine is unreachable at {self.host} ({error}): the harness must run "
+                        f"where the engine runs; its output: {output}"
                     ) from None
                 await asyncio.sleep(POLL_S)
 
     def run(self, command: str, *arguments: object) -> Any:
-        """Run a command of `agent.py` that takes only milliseconds. Raises HarnessError if it fails."""
+        """Run a command of the agent that takes only milliseconds. Raises HarnessError if it fails."""
         if self._socket is None:
             raise HarnessError(f"the machine of {self.node} is not up")
         try:
@@ -127,3 +102,102 @@ class Machine:
 
 def _line(command: str, arguments: tuple[object, ...]) -> bytes:
     return json.dumps({"do": command, "with": arguments}).encode() + b"\n"
+
+
+class PacketFilter:
+    """The current faults of all links. Each machine applies its part of them as filter rules.
+
+    On a cut link, the source's packets get a reset at the source, as from a firewall. On a stalled link, all of its
+    packets are dropped, acknowledgements included; TCP retransmits them when the link opens.
+    """
+
+    def __init__(self, machines: Mapping[str, Machine], port: int) -> None:
+        self._port = port
+        self._machines = machines
+        self.cut: set[tuple[str, str]] = set()
+        self.stalled: set[tuple[str, str]] = set()
+        self.lossy: dict[tuple[str, str], float] = {}
+
+    def apply(self, *nodes: str) -> None:
+        """Apply the current rules on these nodes' machines."""
+        for node in nodes:
+            self._machines[node].run("filter_packets", self.rules(node))
+
+    def rules(self, node: str) -> list[str]:
+        """The rules for the packets that this node sends."""
+        rules = []
+        for source, target in sorted(self.stalled):
+            if source == node:
+                rules.append(f"-A OUTPUT -d {self._machines[target].host} -j DROP")
+        for (source, target), share in sorted(self.lossy.items()):
+            if source == node:
+                rng = f"-m statistic --mode random --probability {share:.4f}"
+                rules.append(f"-A OUTPUT -d {self._machines[target].host} {rng} -j DROP")
+        for source, target in sorted(self.cut):
+            if source == node:
+                rules.append(f"-A OUTPUT -d {self._machines[target].host} -p tcp --dport {self._port} {_RESET}")
+            if target == node:
+                rules.append(f"-A OUTPUT -d {self._machines[source].host} -p tcp --sport {self._port} {_RESET}")
+        return rules
+
+    def lose(self, source: str, target: str, share: float) -> None:
+        self.lossy[source, target] = share
+        self.apply(source)
+
+    def lost_packets(self, source: str, target: str) -> int:
+        return int(self._machines[source].run("dropped_packets", self._machines[target].host))
+
+    def passed_bytes(self, source: str, target: str) -> int:
+        return int(self._machines[target].run("passed_bytes", self._machines[source].host))
+
+
+class FilteredWire:
+    """See `face.Wire`."""
+
+    def __init__(self, source: str, target: str, packets: PacketFilter) -> None:
+        self._link = (source, target)
+        self._packets = packets
+
+    @property
+    def passed_bytes(self) -> int:
+        return self._packets.passed_bytes(*self._link)
+
+    def open(self) -> None:
+        self._packets.cut.discard(self._link)
+        self._packets.stalled.discard(self._link)
+        self._packets.lossy.pop(self._link, None)
+        self._packets.apply(*self._link)
+
+    def cut(self) -> None:
+        self._packets.cut.add(self._link)
+        self._packets.apply(*self._link)
+
+    def stall(self) -> None:
+        self._packets.stalled.add(self._link)
+        self._packets.apply(*self._link)
+
+    def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
+        raise HarnessError("a packet filter cannot delay; this link needs the harness's proxy")
+
+    def drop_connections(self) -> int:
+        raise HarnessError("a packet filter cannot end a connection; this link needs the harness's proxy")
+
+
+class VolumeDisk:
+    """See `nemesis.powers.FillableDisk`: a volume in memory, which the harness fills with a file."""
+
+    def __init__(self, machine: Machine, path: str) -> None:
+        self._path = path
+        self._machine = machine
+        self._refused = 0
+
+    def leave_free_space(self, free_bytes: int | None) -> None:
+        if free_bytes is None:
+            self._machine.run("unfill", self._path)
+        else:
+            self._machine.run("fill", self._path, free_bytes)
+
+    def refused(self) -> int:
+        """Tries a write at each call, so that a full disk is noticed even if the node did not write."""
+        self._refused += bool(self._machine.run("refusal", self._path, PROBE_BYTES))
+        return self._refused

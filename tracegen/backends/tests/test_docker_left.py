@@ -10,14 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.backends.choice import execute_on
 from tracegen.backends.docker.engine import Mark, connect, left_by
 from tracegen.backends.tests.engine import need_engine
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
 from tracegen.runner.checking import verify
+from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape
+from tracegen.systems.amberio.system import execute_on
 
 pytestmark = [pytest.mark.containers, pytest.mark.deep]
 
@@ -31,16 +30,25 @@ KINDS = (
 )
 
 
-def scenario(number: int) -> Scenario:
+def scenario(number: int) -> AmberioScenario:
     """A short scenario; the kinds of faults rotate."""
     faults = tuple(
         FaultSpec(nemesis, at_s=0.3 + 1.5 * turn, for_s=1.0, target="next")
         for turn, nemesis in enumerate(KINDS[number % len(KINDS)])
     )
     archive = ArchiveShape("s3", "write_back", request_lifetime_s=3.0) if number % 2 else ArchiveShape()
-    load = Workload(clients_per_node=4, keys=12, hot_keys=2)
-    return Scenario(
-        "short", "A short run.", "tests", 3.5, 1, ClusterShape(), load, faults, Path("short.toml"), archive=archive
+    load = LoadShape(clients_per_node=4, keys=12, hot_keys=2)
+    return AmberioScenario(
+        "short",
+        "A short run.",
+        "tests",
+        3.5,
+        1,
+        ClusterShape(),
+        load,
+        faults=faults,
+        path=Path("short.toml"),
+        archive=archive,
     )
 
 

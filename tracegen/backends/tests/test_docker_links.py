@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tracegen.backends.docker.links import FilteredWire, PacketFilter
+from tracegen.backends.docker.machine import FilteredWire, PacketFilter
 from tracegen.core.errors import HarnessError
 
 
@@ -28,7 +28,7 @@ def machines() -> dict[str, FakeMachine]:
 
 @pytest.fixture
 def packets(machines: dict[str, FakeMachine]) -> PacketFilter:
-    return PacketFilter(machines)  # type: ignore[arg-type]
+    return PacketFilter(machines, 8080)  # type: ignore[arg-type]
 
 
 def test_a_cut_link_resets_what_its_source_dials_and_nothing_else(

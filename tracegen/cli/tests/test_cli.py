@@ -7,8 +7,8 @@ import pytest
 from typer.testing import CliRunner
 
 from tracegen.cli.main import GROUPS, app
-from tracegen.core.scenario import names
 from tracegen.mutants import catalogue
+from tracegen.systems.amberio.scenario import names
 
 COMMANDS = [name for commands in GROUPS.values() for name in commands]
 

@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from checker.history.amberio.operations import ObjectOperation, read_operations
-from tracegen.core.history import FLUSH_LINES, Recorder, RunClock
+from tracegen.core.history import Recorder, RunClock
+from tracegen.systems.amberio.workload.reads import ObjectRecorder
 from tracegen.systems.amberio.workload.window import RECENT_WRITES, Window
 
 
@@ -25,9 +26,10 @@ def operation(op: int, invoke_us: int, return_us: int | None, **more: object) ->
 
 
 def test_every_operation_is_on_file_in_the_order_of_recording(recorder: Recorder, tmp_path: Path) -> None:
-    recorded = [operation(at, at, at + 1, write_id=f"w{at}") for at in range(FLUSH_LINES + 3)]
+    recorded = [operation(at, at, at + 1, write_id=f"w{at}") for at in range(500)]
+    objects = ObjectRecorder(recorder)
     for one in recorded:
-        recorder.record(one)
+        objects.record(one)
     recorder.close()
     numbered = [msgspec.structs.replace(one, after=max(one.op - 1, 0)) for one in recorded]
     assert read_operations(tmp_path) == numbered
@@ -35,20 +37,20 @@ def test_every_operation_is_on_file_in_the_order_of_recording(recorder: Recorder
 
 
 def test_an_operation_overlaps_a_span_that_it_touches(recorder: Recorder) -> None:
-    recorder.record(operation(1, 100, 200))
+    ObjectRecorder(recorder).record(operation(1, 100, 200))
     assert recorder.overlapping(200, 300) == recorder.overlapping(0, 100) == recorder.overlapping(120, 130) == 1
     assert recorder.overlapping(201, 300) == recorder.overlapping(0, 99) == 0
 
 
 def test_an_operation_of_unknown_outcome_overlaps_until_its_client_gave_up(recorder: Recorder) -> None:
-    recorder.record(operation(1, 0, None))
+    ObjectRecorder(recorder).record(operation(1, 0, None))
     assert recorder.overlapping(0, 1) == 1
     assert recorder.overlapping(recorder.clock.now_us() + 1_000_000, recorder.clock.now_us() + 2_000_000) == 0
 
 
 def test_an_unknown_write_is_not_counted_as_acknowledged(recorder: Recorder) -> None:
-    recorder.record(operation(1, 0, None, write_id="w"))
-    assert (recorder.writes_acknowledged, dict(recorder.outcomes)) == (0, {"unknown": 1})
+    ObjectRecorder(recorder).record(operation(1, 0, None, write_id="w"))
+    assert (recorder.writes_acknowledged, dict(+recorder.outcomes)) == (0, {"unknown": 1})
 
 
 def test_waiting_for_a_write_to_a_node_ends_with_the_next_one_there(recorder: Recorder) -> None:

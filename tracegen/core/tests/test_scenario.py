@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import ScenarioError
-from tracegen.core.scenario import Scenario
-from tracegen.faults.inject import NEMESES
+from tracegen.faults.registry import NEMESES
 from tracegen.search.mutants import on_real_nodes
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario
 
 BEGIN = 'name = "x"\nsays = "something"\nduration_s = 8.0\n'
 
 
-def parsed(text: str) -> Scenario:
+def parsed(text: str) -> AmberioScenario:
     return scenarios.parse(tomllib.loads(BEGIN + text), Path("x.toml"))
 
 

@@ -7,9 +7,10 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.core.fault_spec import NEMESES, FaultSpec
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
-from tracegen.core.schedule import OF_LINKS, plan
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.registry import NEMESES, OF_LINKS
+from tracegen.faults.schedule import plan
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 
 SEEDS = st.integers(0, 2**32)
 TARGETS = ("random", "next", "minority", "n2")
@@ -19,7 +20,7 @@ TARGETS = ("random", "next", "minority", "n2")
 def fault_specs(draw: st.DrawFn) -> FaultSpec:
     for_s, jitter_s = draw(st.floats(0.1, 3)), draw(st.floats(0, 2))
     return FaultSpec(
-        nemesis=draw(st.sampled_from(NEMESES)),
+        nemesis=draw(st.sampled_from(list(NEMESES))),
         at_s=draw(st.floats(0, 5)),
         for_s=for_s,
         jitter_s=jitter_s,
@@ -30,9 +31,9 @@ def fault_specs(draw: st.DrawFn) -> FaultSpec:
     )
 
 
-def scenario_of(faults: list[FaultSpec], nodes: int = 3) -> Scenario:
+def scenario_of(faults: list[FaultSpec], nodes: int = 3) -> AmberioScenario:
     shape = ClusterShape(nodes, nodes, nodes // 2 + 1)
-    return Scenario("x", "says", "group", 60.0, 1, shape, Workload(), tuple(faults), Path("x.toml"))
+    return AmberioScenario("x", "says", "group", 60.0, 1, shape, LoadShape(), faults=tuple(faults), path=Path("x.toml"))
 
 
 @given(st.lists(fault_specs(), max_size=4), SEEDS)

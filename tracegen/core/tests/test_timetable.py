@@ -1,21 +1,23 @@
 """On a slow machine, faults keep their order, their overlaps and their durations. In virtual time."""
 
 import asyncio
+import math
 from contextlib import closing
 from pathlib import Path
 from typing import cast
 
 import pytest
 
+from checker.history import Fault
 from tracegen.backends.proxy import LoopbackWire
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Cluster, Crossing, NodeState
-from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
-from tracegen.core.schedule import plan
-from tracegen.core.timetable import WAIT_S_MAX, ElasticTimetable
-from tracegen.faults.inject import Injection, inject
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.inject import inject
+from tracegen.faults.schedule import plan
+from tracegen.faults.timetable import WAIT_S_MAX, ElasticTimetable
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 
 RESTART_S, CONNECT_S = 10.0, 2.0
 KILL = FaultSpec("kill", at_s=1.0, for_s=1.0, target="n1")
@@ -28,6 +30,7 @@ class SlowCluster:
     def __init__(self, breaks_at_s: float) -> None:
         self._breaks_at_s = breaks_at_s
         self._gone: set[str] = set()
+        self.nodes = ("n1", "n2", "n3")
         self.wire = LoopbackWire
 
     async def kill(self, node: str) -> int:
@@ -45,11 +48,13 @@ class SlowCluster:
         return Crossing("broken" if asyncio.get_running_loop().time() >= self._breaks_at_s else "answered", 1.0)
 
 
-def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_at_s: float = 0.0) -> list[Injection]:
-    faults = plan(Scenario("slow", "says", "tests", 9.0, 1, ClusterShape(3, 3, 2), Workload(), specs, root), 1)
+def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_at_s: float = 0.0) -> list[Fault]:
+    faults = plan(
+        AmberioScenario("slow", "says", "tests", 9.0, 1, ClusterShape(3, 3, 2), LoadShape(), faults=specs, path=root), 1
+    )
     cluster = cast(Cluster, SlowCluster(breaks_at_s))
 
-    async def story() -> list[Injection]:
+    async def story() -> list[Fault]:
         timetable = ElasticTimetable(
             faults,
             operations=lambda: int(rate_per_s * loop.time()),
@@ -66,14 +71,14 @@ def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_a
 
 def test_a_fault_waits_until_a_restarted_node_is_connected_and_then_lasts_its_time(tmp_path: Path) -> None:
     kill, partition = injected(tmp_path, KILL, PARTITION)
-    assert (partition.start_us - kill.end_us) / 1e6 == pytest.approx(CONNECT_S, abs=0.1)
-    assert partition.bit and partition.held_s == pytest.approx(PARTITION.for_s, abs=0.1)
+    assert (partition.start_us - (kill.end_us or math.inf)) / 1e6 == pytest.approx(CONNECT_S, abs=0.1)
+    assert partition.took_effect and partition.held_s == pytest.approx(PARTITION.for_s, abs=0.1)
 
 
 def test_a_planned_overlap_survives_a_delay(tmp_path: Path) -> None:
     outer = FaultSpec("kill", at_s=0.5, for_s=3.5, target="n2")
     first, kill, last = injected(tmp_path, outer, KILL, FaultSpec("kill", at_s=3.0, for_s=2.0, target="n3"))
-    assert last.start_us >= kill.end_us
+    assert last.start_us >= (kill.end_us or math.inf)
     assert first.start_us / 1e6 + first.held_s - last.start_us / 1e6 == pytest.approx(1.0, abs=0.1)
 
 
@@ -86,4 +91,4 @@ def test_a_fault_waits_for_operations_but_not_for_ever(rate_per_s: float, held_s
 @pytest.mark.parametrize(("breaks_at_s", "has_effect"), [(8.0, True), (2 * WAIT_S_MAX, False)])
 def test_a_fault_waits_for_its_effect_but_not_for_ever(breaks_at_s: float, has_effect: bool, tmp_path: Path) -> None:
     (partition,) = injected(tmp_path, PARTITION, breaks_at_s=breaks_at_s)
-    assert partition.bit == has_effect
+    assert partition.took_effect == has_effect

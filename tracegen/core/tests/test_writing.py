@@ -8,18 +8,27 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tracegen.backends.archive.shape import MODES, NO_ARCHIVE, ArchiveShape, ModeRule
-from tracegen.core import scenario as scenarios
-from tracegen.core.fault_spec import FaultSpec
-from tracegen.core.scenario import VERSIONING, ClusterShape, Scenario, SizeRange, Workload
-from tracegen.core.writing import to_toml
+from tracegen.core.nemesis import FaultSpec
+from tracegen.runner.scenario_file import to_toml
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
+from tracegen.systems.amberio.scenario import (
+    MODES,
+    NO_ARCHIVE,
+    VERSIONING,
+    AmberioScenario,
+    ArchiveShape,
+    ClusterShape,
+    LoadShape,
+    ModeRule,
+    SizeRange,
+)
 
 PATH = Path("x.toml")
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def read_again(scenario: Scenario) -> Scenario:
+def read_again(scenario: AmberioScenario) -> AmberioScenario:
     return dataclasses.replace(scenarios.parse(tomllib.loads(to_toml(scenario)), PATH), path=scenario.path)
 
 
@@ -33,9 +42,9 @@ TIMES = st.floats(0, 5)
 KEYS = st.integers(1, 40)
 
 
-def workloads(api: str, versioning: str) -> st.SearchStrategy[Workload]:
+def workloads(api: str, versioning: str) -> st.SearchStrategy[LoadShape]:
     return st.builds(
-        lambda keys, hot, **others: Workload(keys=keys, hot_keys=min(hot, keys), **others),
+        lambda keys, hot, **others: LoadShape(keys=keys, hot_keys=min(hot, keys), **others),
         KEYS,
         st.integers(0, 3),
         api=st.just(api),
@@ -70,9 +79,9 @@ ARCHIVES = st.one_of(
 TEXTS = st.text(min_size=1).filter(str.strip)
 
 
-def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[Scenario]:
+def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario]:
     return st.builds(
-        Scenario,
+        AmberioScenario,
         st.just("a-bucket") if api == "s3" else TEXTS,
         TEXTS,
         st.just("more"),
@@ -91,7 +100,7 @@ SCENARIOS = st.one_of(scenarios_in("native", "off"), *(scenarios_in("s3", versio
 
 
 @given(SCENARIOS)
-def test_what_is_drawn_is_the_same_when_it_is_written_and_read(scenario: Scenario) -> None:
+def test_what_is_drawn_is_the_same_when_it_is_written_and_read(scenario: AmberioScenario) -> None:
     assert read_again(scenario) == scenario
 
 
@@ -126,9 +135,9 @@ def lists(draw: st.DrawFn, api: str) -> tuple[Listed, ...]:
 @settings(max_examples=50, deadline=None)
 @given(st.data(), SCENARIOS, st.sampled_from(("a-prefix/", "another/")))
 def test_listed_operations_are_the_same_when_they_are_written_and_read(
-    data: st.DataObject, scenario: Scenario, prefix: str
+    data: st.DataObject, scenario: AmberioScenario, prefix: str
 ) -> None:
     drawn = scenario.workload
-    load = Workload(api=drawn.api, versioning=drawn.versioning, deadline_s=drawn.deadline_s)
+    load = LoadShape(api=drawn.api, versioning=drawn.versioning, deadline_s=drawn.deadline_s)
     listed = dataclasses.replace(scenario, workload=load, operations=data.draw(lists(drawn.api)), prefix=prefix)
     assert read_again(listed) == listed

@@ -10,16 +10,16 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from checker.history import Fault, read_history
 from checker.tests.support import read_fields
+from tracegen.backends.process import ProcessCluster
 from tracegen.core.errors import HarnessError
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths, new_run
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
-from tracegen.faults.inject import Injection
 from tracegen.runner.report import Evidence, RunReport, reasons_against
-from tracegen.runner.run import execute
-from tracegen.systems.amberio.process_cluster import ProcessCluster
-from tracegen.systems.amberio.tests.stub import STUB
+from tracegen.runner.run import execute, suite_of
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
+from tracegen.systems.amberio.tests.stub import stub_system
 from tracegen.systems.amberio.workload import final
 
 pytestmark = pytest.mark.gate
@@ -28,24 +28,27 @@ SHAPE = ClusterShape(2, 2, 2)
 PAUSE = FaultSpec("pause", at_s=0.2, for_s=0.3, target="n1")
 
 
-def scenario_of(*faults: FaultSpec, workload: Workload | None = None) -> Scenario:
-    load = workload or Workload(clients_per_node=2, keys=4, deadline_s=0.4, mix={"put": 1, "get": 2, "list": 0.2})
-    return Scenario("small", "says", "tests", 1.0, 5, SHAPE, load, faults, Path("small.toml"))
+def scenario_of(*faults: FaultSpec, workload: LoadShape | None = None) -> AmberioScenario:
+    load = workload or LoadShape(clients_per_node=2, keys=4, deadline_s=0.4, mix={"put": 1, "get": 2, "list": 0.2})
+    return AmberioScenario("small", "says", "tests", 1.0, 5, SHAPE, load, faults=faults, path=Path("small.toml"))
 
 
-def run_on_stubs(scenario: Scenario, root: Path, dies_at: str = "never") -> RunReport:
+def run_on_stubs(
+    scenario: AmberioScenario, root: Path, dies_at: str = "never", kind: type[ProcessCluster] = ProcessCluster
+) -> RunReport:
     """Make a run. Node n2 dies when the run says that it begins with `dies_at`."""
     run_paths = RunPaths(root)
-    cluster = ProcessCluster(run_paths, scenario.cluster, command=STUB)
+    system = stub_system(scenario, run_paths)
+    cluster = kind(system, run_paths)
     alive = ["n2"]
 
     def notify(step: str) -> None:
         if alive and step.startswith(dies_at):
-            process = cluster._nodes[alive.pop()].process
-            assert process is not None
-            os.kill(process.pid, signal.SIGKILL)
+            os.kill(cluster.processes[alive.pop()].pid, signal.SIGKILL)
 
-    return asyncio.run(execute(scenario, 5, cluster, run_paths, notify=notify))
+    return asyncio.run(
+        execute(system, scenario, cluster, suite_of(system, scenario).workloads, run_paths, notify=notify)
+    )
 
 
 def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
@@ -58,12 +61,12 @@ def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
     operations = read_fields(root)
     assert len(operations) == report.operations["total"] > 20
     assert {"final-n1", "final-n2", "n1-0", "n2-1"} <= {operation["client"] for operation in operations}
-    (fault,) = [json.loads(line) for line in (root / "faults.ndjson").read_text().splitlines()]
-    assert fault["nemesis"] == "pause" and fault["nodes"] == ["n1"] and fault["bit"] and fault["overlapping"] > 0
-    assert {file.name for file in (root / "config").iterdir()} == {"n1.yaml", "n2.yaml"}
+    (fault,) = read_history(root).faults
+    assert fault.kind == "pause" and fault.nodes == ("n1",) and fault.took_effect and fault.overlapping
+    assert {file.name for file in (root / "config").iterdir()} == {"n1", "n2"}
     assert {file.name for file in (root / "logs").iterdir()} == {"n1.log", "n2.log"}
     assert not (root / "disks").exists()
-    assert set(report.stages) == {"start", "load", "final reads", "convergence", "stop"}
+    assert set(report.stages) == {"start", "load", "final", "stop"}
 
 
 class SlowToRestart(ProcessCluster):
@@ -84,7 +87,7 @@ def test_a_slow_restart_moves_the_next_fault_and_the_end_of_the_load(tmp_path: P
     kill = FaultSpec("kill", at_s=0.0, for_s=0.1, target="n1")
     partition = FaultSpec("partition", at_s=0.2, for_s=0.1, target="n2", how="reset")
     scenario, run_paths = dataclasses.replace(scenario_of(kill, partition), duration_s=0.3), RunPaths(tmp_path)
-    report = asyncio.run(execute(scenario, 5, SlowToRestart(run_paths, SHAPE, command=STUB), run_paths))
+    report = run_on_stubs(scenario, run_paths.root, kind=SlowToRestart)
     assert report.inadequate == ["n1 left no trace", "n2 left no trace"]
 
 
@@ -132,7 +135,7 @@ def test_a_run_has_a_history_only_when_all_else_is_written(tmp_path: Path) -> No
 
 
 def test_an_open_loop_keeps_its_rate(tmp_path: Path) -> None:
-    workload = Workload(clients_per_node=4, keys=4, loop="open", rate_per_s=100.0, mix={"get": 1})
+    workload = LoadShape(clients_per_node=4, keys=4, loop="open", rate_per_s=100.0, mix={"get": 1})
     report = run_on_stubs(scenario_of(workload=workload), tmp_path)
     arrived = report.operations["total"] - 2 * 5  # less the final reads: 4 keys and a list from each node
     assert 50 <= arrived <= 140 * report.duration_s
@@ -151,10 +154,18 @@ def test_a_new_run_never_takes_the_place_of_another(tmp_path: Path) -> None:
     assert new_run(tmp_path, "demo-1").root.name == "demo-1-2"
 
 
-INJECTION = Injection(
-    name="kill-1", nemesis="kill", nodes=("n1",), links=(), start_us=0, end_us=9, probe="seen", bit=True, overlapping=50
+INJECTION = Fault(
+    name="kill-1",
+    kind="kill",
+    nodes=("n1",),
+    links=(),
+    start_us=0,
+    end_us=9,
+    detail="seen",
+    took_effect=True,
+    overlapping=50,
 )
-EVIDENCE = Evidence((INJECTION,), {"ok": 500}, 100, frozenset({"n1", "n2"}), ("n1", "n2"))
+EVIDENCE = Evidence((INJECTION,), {"ok": 500}, 100)
 
 
 def test_a_run_with_faults_that_bit_and_operations_and_traces_is_adequate() -> None:
@@ -164,11 +175,10 @@ def test_a_run_with_faults_that_bit_and_operations_and_traces_is_adequate() -> N
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"injections": (msgspec.structs.replace(INJECTION, bit=False),)}, "kill-1 did not bite: seen"),
+        ({"injections": (msgspec.structs.replace(INJECTION, took_effect=False),)}, "kill-1 had no effect: seen"),
         ({"injections": (msgspec.structs.replace(INJECTION, overlapping=49),)}, "kill-1 overlapped only 49"),
         ({"outcomes": {"ok": 3, "failed": 97}}, "only 3 of 100 operations succeeded"),
         ({"writes_acknowledged": 0}, "no write was acknowledged"),
-        ({"traced_nodes": frozenset({"n1"})}, "n2 left no trace"),
     ],
 )
 def test_each_thing_that_is_missing_makes_a_run_inadequate(change: dict[str, object], reason: str) -> None:

@@ -17,8 +17,8 @@ from typing import Final, Self
 
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.watch.findings import Finding, look
 
 Way = tuple[str, str]
@@ -71,7 +71,7 @@ class Attempts:
         self._must_live = all(finding.by == "run" for finding in findings)
         self._seeds = list(range(seed, seed + SEEDS_MAX))
 
-    def try_as_often_as_needed(self, scenario: Scenario) -> None:
+    def try_as_often_as_needed(self, scenario: AmberioScenario) -> None:
         """From now on, use as few seeds as this scenario allows: if it fails with all of them, one is enough."""
         if len(scenario.operations) > CHEAP_OPERATIONS:
             return
@@ -81,7 +81,7 @@ class Attempts:
         self._seeds = [*failing, *(seed for seed in seeds if seed not in failing)][:enough]
 
     def findings(
-        self, scenario: Scenario, run_paths: RunPaths | None = None, *, unbroken: bool = False
+        self, scenario: AmberioScenario, run_paths: RunPaths | None = None, *, unbroken: bool = False
     ) -> tuple[Finding, ...]:
         """All findings of a run of this scenario, with its seed. The run is kept if `run_paths` is given.
 
@@ -101,7 +101,7 @@ class Attempts:
         except HarnessError as error:
             return (Finding("run", "", "cannot be run", str(error)),)
 
-    def failing(self, scenario: Scenario) -> Scenario | None:
+    def failing(self, scenario: AmberioScenario) -> AmberioScenario | None:
         """The scenario, with a seed with which it still fails in the same way; None if there is none, or no time.
 
         With a mutant, the honest server must pass: a shrunk cluster may be one that no server could keep correct.
@@ -118,11 +118,11 @@ class Attempts:
                 return tried
         return None
 
-    def fails_unbroken(self, scenario: Scenario) -> bool:
+    def fails_unbroken(self, scenario: AmberioScenario) -> bool:
         """Does the scenario fail without the mutants, too?"""
         return bool(self._mutants and self.findings(scenario, unbroken=True))
 
-    def _fails(self, scenario: Scenario) -> bool:
+    def _fails(self, scenario: AmberioScenario) -> bool:
         return not self._same.isdisjoint(map(way, self.findings(scenario)))
 
 

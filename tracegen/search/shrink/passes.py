@@ -9,13 +9,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
-from tracegen.core.scenario import ClusterShape, Scenario
-from tracegen.core.schedule import OF_LINKS
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, OF_LINKS
 from tracegen.search.shrink.attempts import Attempts
 from tracegen.search.shrink.ddmin import ddmin
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
+from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ArchiveShape, ClusterShape
 
 SMALL_BYTES: Final = 16
 GAPS_S: Final = (0.05, 0.02, 0.2)
@@ -24,10 +23,10 @@ LEAD_S: Final = 0.05
 DURATION_MIN_S: Final = 1.0
 KEYS_TRIED: Final = 4
 
-Fails = Callable[[Scenario], Scenario | None]
+Fails = Callable[[AmberioScenario], AmberioScenario | None]
 
 
-def smaller(scenario: Scenario, keys: Sequence[str], attempts: Attempts) -> Scenario:
+def smaller(scenario: AmberioScenario, keys: Sequence[str], attempts: Attempts) -> AmberioScenario:
     """Apply all passes until none helps. `keys` are the keys with findings, with their prefix."""
     found = _only_one_key(scenario, keys, attempts.failing)
     while not attempts.is_over:
@@ -48,11 +47,11 @@ def smaller(scenario: Scenario, keys: Sequence[str], attempts: Attempts) -> Scen
     return found
 
 
-def _first(candidates: Iterable[Scenario], fails: Fails, otherwise: Scenario) -> Scenario:
+def _first(candidates: Iterable[AmberioScenario], fails: Fails, otherwise: AmberioScenario) -> AmberioScenario:
     return next((found for found in map(fails, candidates) if found is not None), otherwise)
 
 
-def _only_one_key(scenario: Scenario, keys: Sequence[str], fails: Fails) -> Scenario:
+def _only_one_key(scenario: AmberioScenario, keys: Sequence[str], fails: Fails) -> AmberioScenario:
     """Registers are independent, so most failures need only one key; lists read all keys."""
     names = [key.removeprefix(scenario.key_prefix) for key in dict.fromkeys(keys) if key]
     candidates = (
@@ -63,7 +62,7 @@ def _only_one_key(scenario: Scenario, keys: Sequence[str], fails: Fails) -> Scen
     return _first(candidates, fails, scenario)
 
 
-def _fewer_operations(scenario: Scenario, fails: Fails) -> Scenario:
+def _fewer_operations(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     best = scenario
 
     def still_fails(operations: Sequence[Listed]) -> bool:
@@ -76,7 +75,7 @@ def _fewer_operations(scenario: Scenario, fails: Fails) -> Scenario:
     return best
 
 
-def _fewer_faults(scenario: Scenario, fails: Fails) -> Scenario:
+def _fewer_faults(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     best = scenario
 
     def still_fails(faults: Sequence[FaultSpec]) -> bool:
@@ -92,7 +91,7 @@ def _fewer_faults(scenario: Scenario, fails: Fails) -> Scenario:
 # -- nodes and replicas
 
 
-def _fewer_nodes(scenario: Scenario, fails: Fails) -> Scenario:
+def _fewer_nodes(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     best = scenario
     for least in range(1, scenario.cluster.nodes):
         found = _first(filter(_is_sound, _with_nodes(scenario, least)), fails, best)
@@ -102,7 +101,7 @@ def _fewer_nodes(scenario: Scenario, fails: Fails) -> Scenario:
     return _first(_with_fewer_replicas(best), fails, best)
 
 
-def _with_fewer_replicas(scenario: Scenario) -> Iterator[Scenario]:
+def _with_fewer_replicas(scenario: AmberioScenario) -> Iterator[AmberioScenario]:
     shape = scenario.cluster
     if any(fault.nemesis in LOSES_COPIES for fault in scenario.faults):
         return
@@ -113,7 +112,7 @@ def _with_fewer_replicas(scenario: Scenario) -> Iterator[Scenario]:
         yield replace(scenario, cluster=ClusterShape(shape.nodes, shape.factor, majority))
 
 
-def _with_nodes(scenario: Scenario, nodes: int) -> Iterator[Scenario]:
+def _with_nodes(scenario: AmberioScenario, nodes: int) -> Iterator[AmberioScenario]:
     """The scenario on this many nodes: the remaining ones take over the roles of the others."""
     shape = scenario.cluster
     if nodes < shape.factor and any(fault.nemesis in LOSES_COPIES for fault in scenario.faults):
@@ -138,7 +137,7 @@ def _with_nodes(scenario: Scenario, nodes: int) -> Iterator[Scenario]:
         )
 
 
-def _is_sound(scenario: Scenario) -> bool:
+def _is_sound(scenario: AmberioScenario) -> bool:
     """No node may have two faults at a time, as their repairs could conflict.
 
     A fault of the route to an archive conflicts only with faults of the same kind.
@@ -161,7 +160,7 @@ def _on_nodes(fault: FaultSpec, plays: dict[str, str]) -> FaultSpec:
 # -- names of clients and keys
 
 
-def _fewer_names(scenario: Scenario, fails: Fails) -> Scenario:
+def _fewer_names(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     best = scenario
     for key in sorted({each.key for each in scenario.operations if each.key})[1:]:
         others = sorted({each.key for each in best.operations if each.key} - {key})
@@ -172,7 +171,7 @@ def _fewer_names(scenario: Scenario, fails: Fails) -> Scenario:
     return best
 
 
-def _renamed_key(scenario: Scenario, key: str, other: str) -> Scenario:
+def _renamed_key(scenario: AmberioScenario, key: str, other: str) -> AmberioScenario:
     def named(old: str) -> str:
         return other if old == key else old
 
@@ -180,7 +179,7 @@ def _renamed_key(scenario: Scenario, key: str, other: str) -> Scenario:
     return replace(scenario, operations=tuple(operations))
 
 
-def _renamed_client(scenario: Scenario, client: str, other: str) -> Scenario:
+def _renamed_client(scenario: AmberioScenario, client: str, other: str) -> AmberioScenario:
     operations = _numbered(scenario.operations, lambda each: "")  # as of one client: unique
     return replace(
         scenario,
@@ -188,7 +187,7 @@ def _renamed_client(scenario: Scenario, client: str, other: str) -> Scenario:
     )
 
 
-def renamed(scenario: Scenario) -> Scenario:
+def renamed(scenario: AmberioScenario) -> AmberioScenario:
     """Name the clients a, b, c in order of appearance, and number the operations of each from 1."""
     names = {name: _letter(at) for at, name in enumerate(dict.fromkeys(each.client for each in scenario.operations))}
     operations = _numbered(scenario.operations, lambda each: each.client)
@@ -224,7 +223,7 @@ def _numbered(operations: Sequence[Listed], counted_with: Callable[[Listed], str
 # -- simpler operations and faults
 
 
-def _plainer(scenario: Scenario, fails: Fails) -> Scenario:
+def _plainer(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     best = scenario
     everything = replace(
         scenario,
@@ -271,7 +270,7 @@ def _plainer_faults(fault: FaultSpec) -> Iterator[FaultSpec]:
         yield replace(plain, nemesis="kill")
 
 
-def plainer_archive(scenario: Scenario, fails: Fails) -> Scenario:
+def plainer_archive(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     """Remove the archive if the scenario still fails without it; otherwise simplify its settings."""
     archive, usual = scenario.archive, ArchiveShape()
     best = scenario
@@ -287,7 +286,7 @@ def plainer_archive(scenario: Scenario, fails: Fails) -> Scenario:
 # -- times
 
 
-def _earlier(scenario: Scenario, fails: Fails) -> Scenario:
+def _earlier(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
     """Choose readable times: events evenly spaced if possible, otherwise earlier and rounded."""
     candidates = [_evenly(scenario, gap_s) for gap_s in GAPS_S]
     candidates += [_rounded(_shifted(scenario), digits) for digits in (2, 3)]
@@ -296,11 +295,11 @@ def _earlier(scenario: Scenario, fails: Fails) -> Scenario:
     return _first(candidates, fails, scenario)
 
 
-def _shape(scenario: Scenario) -> list[float]:
+def _shape(scenario: AmberioScenario) -> list[float]:
     return [each.at_s for each in scenario.operations]
 
 
-def _evenly(scenario: Scenario, gap_s: float) -> Scenario:
+def _evenly(scenario: AmberioScenario, gap_s: float) -> AmberioScenario:
     """Space all events by `gap_s`, in their order. Events at the same time stay together."""
     ends = [fault.at_s + fault.for_s for fault in scenario.faults]
     times = sorted({each.at_s for each in scenario.operations} | {fault.at_s for fault in scenario.faults} | {*ends})
@@ -321,7 +320,7 @@ def _evenly(scenario: Scenario, gap_s: float) -> Scenario:
     )
 
 
-def _shifted(scenario: Scenario) -> Scenario:
+def _shifted(scenario: AmberioScenario) -> AmberioScenario:
     first_s = min([each.at_s for each in scenario.operations] + [fault.at_s for fault in scenario.faults])
     by_s = max(0.0, first_s - LEAD_S)
     return replace(
@@ -331,7 +330,7 @@ def _shifted(scenario: Scenario) -> Scenario:
     )
 
 
-def _rounded(scenario: Scenario, digits: int) -> Scenario:
+def _rounded(scenario: AmberioScenario, digits: int) -> AmberioScenario:
     return _in_time(
         replace(
             scenario,
@@ -344,7 +343,7 @@ def _rounded(scenario: Scenario, digits: int) -> Scenario:
     )
 
 
-def _in_time(scenario: Scenario) -> Scenario:
+def _in_time(scenario: AmberioScenario) -> AmberioScenario:
     last_s = max([each.at_s for each in scenario.operations] + [fault.ends_s for fault in scenario.faults])
     return replace(scenario, duration_s=max(DURATION_MIN_S, round(last_s + 0.05, 1)))
 

@@ -11,17 +11,17 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation, read_operations
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario, Workload
-from tracegen.core.schedule import PlannedFault, plan
-from tracegen.faults.inject import Injection
+from tracegen.faults.schedule import PlannedFault, plan
 from tracegen.mutants import catalogue
-from tracegen.runner.report import RunReport
+from tracegen.runner.report import read_faults, read_report
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import CONDITION_OF, RETRIES_MAX, Listed
+from tracegen.systems.amberio.scenario import AmberioScenario, LoadShape
 from tracegen.systems.amberio.workload.alive import CLIENTS
 from tracegen.systems.amberio.workload.existing import BEFORE
 from tracegen.systems.amberio.workload.first import FIRST
@@ -44,11 +44,6 @@ def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
             )
 
 
-def report_of(run_paths: RunPaths) -> RunReport:
-    """The run's report. Raises HarnessError if this is not a run directory."""
-    return _read(run_paths, RunReport)
-
-
 def _read(run_paths: RunPaths, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(run_paths.run.read_bytes(), type=kind)
@@ -56,13 +51,12 @@ def _read(run_paths: RunPaths, kind: type[T]) -> T:
         raise HarnessError(f"{run_paths.root} is not the directory of a run: {error}") from error
 
 
-def recorded(run_paths: RunPaths) -> Scenario:
+def recorded(run_paths: RunPaths) -> AmberioScenario:
     """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
-    report = report_of(run_paths)
+    report = read_report(run_paths)
     scenario = scenarios.load(run_paths.scenario)
-    injections = run_paths.faults.read_bytes()
     operations = read_operations(run_paths.history)
-    struck = {each.name: each for each in msgspec.json.Decoder(Injection).decode_lines(injections)}
+    struck = {each.name: each for each in read_faults(run_paths)}
     faults = tuple(
         _fault(planned, struck.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
     )
@@ -72,7 +66,7 @@ def recorded(run_paths: RunPaths) -> Scenario:
         name=f"{scenario.name}-{report.seed}",
         group="recorded",
         duration_s=max((scenario.duration_s, *(each.at_s for each in listed), *(fault.ends_s for fault in faults))),
-        workload=Workload(
+        workload=LoadShape(
             api=scenario.workload.api,
             versioning=scenario.workload.versioning,
             encryption=scenario.workload.encryption,
@@ -84,7 +78,9 @@ def recorded(run_paths: RunPaths) -> Scenario:
     )
 
 
-def list_operations(history: Sequence[ObjectOperation], scenario: Scenario, load_from_us: int) -> tuple[Listed, ...]:
+def list_operations(
+    history: Sequence[ObjectOperation], scenario: AmberioScenario, load_from_us: int
+) -> tuple[Listed, ...]:
     """The clients' operations by time. Each client's numbers increase, as it has one operation at a time."""
     ordered = sorted(history, key=lambda operation: (operation.invoke_us, operation.client, operation.op))
     prefix = scenario.key_prefix
@@ -150,7 +146,7 @@ def _kind(operation: ObjectOperation) -> str:
     return word + asked.get(operation.condition, "")
 
 
-def _fault(planned: PlannedFault, injection: Injection | None, load_from_us: int) -> FaultSpec:
+def _fault(planned: PlannedFault, injection: Fault | None, load_from_us: int) -> FaultSpec:
     """The fault with the actual target and time."""
     hit = planned.nodes or (injection.nodes if injection else ())
     target = "+".join(hit) if hit and planned.spec.target != "all" else planned.spec.target

@@ -5,19 +5,17 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from checker.history.amberio.operations import read_operations
 from checker.progress import Notify
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
-from tracegen.core.writing import to_toml
-from tracegen.faults.inject import Injection
+from tracegen.runner.report import read_faults, read_report
+from tracegen.runner.scenario_file import to_toml
 from tracegen.search.shrink import story
 from tracegen.search.shrink.attempts import Attempts
 from tracegen.search.shrink.passes import renamed, smaller
-from tracegen.search.shrink.recorded import recorded, report_of
+from tracegen.search.shrink.recorded import recorded
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.watch.findings import Finding, look
 
 BUDGET_S: Final = 60.0
@@ -27,7 +25,7 @@ BUDGET_S: Final = 60.0
 class Shrunk:
     """The result of shrinking a run: the small scenario, how it fails, and the size of the original."""
 
-    scenario: Scenario
+    scenario: AmberioScenario
     mutants: tuple[str, ...]
     findings: tuple[Finding, ...]
     story: tuple[str, ...]
@@ -40,7 +38,7 @@ class Shrunk:
 def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
     """Shrink the run, in about this time. Raises HarnessError if it does not fail when repeated."""
     began_s = time.monotonic()
-    report = report_of(run_paths)
+    report = read_report(run_paths)
     whole = recorded(run_paths)
     original = look(run_paths, report).found
     if not original:
@@ -81,10 +79,10 @@ def shrunk_to_file(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Noti
     return shrunk
 
 
-def _story(run_paths: RunPaths, scenario: Scenario) -> list[str]:
+def _story(run_paths: RunPaths, scenario: AmberioScenario) -> list[str]:
     history = read_operations(run_paths.history)
-    injections = msgspec.json.Decoder(Injection).decode_lines(run_paths.faults.read_bytes())
-    return story.timeline(history, injections, report_of(run_paths).load_from_us, scenario.key_prefix)
+    injections = read_faults(run_paths)
+    return story.timeline(history, injections, read_report(run_paths).load_from_us, scenario.key_prefix)
 
 
 def write(shrunk: Shrunk, file: Path) -> None:

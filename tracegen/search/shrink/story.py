@@ -6,36 +6,13 @@ The lines become the comments at the top of a shrunk scenario's file. Pure: the 
 from collections.abc import Sequence
 from typing import Final
 
+from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.faults.inject import Injection
+from tracegen.faults.registry import NEMESES
 from tracegen.systems.amberio.watch.findings import Finding
 
 LAST_LOOK: Final = "final-"
 FINDINGS_SHOWN: Final = 4
-_BROKEN: Final = {
-    "kill": "is killed",
-    "pause": "is paused",
-    "restart": "is asked to end and started again",
-    "partition": "is cut off from the others",
-    "one_way": "can no longer send, or no longer receive",
-    "flap": "is cut off from the others again and again",
-    "delay": "has slow links",
-    "drop": "loses its connections again and again",
-    "power_cut": "loses its power",
-    "disk_lost": "is killed and loses its disk",
-    "disk_restored": "is killed and has an old copy of its disk put back",
-    "corrupt_rows": "is killed and has bits of its database flipped",
-    "disk_full": "has a full disk",
-    "disk_error": "has a disk that fails",
-    "slow_disk": "has a slow disk",
-    "bit_rot": "has a bit of its disk flipped",
-    "bad_sectors": "has a disk with bad sectors",
-    "clock_jump": "has its clock jump",
-    "clock_skew": "has a clock that goes wrong",
-    "mangle": "has links that lose, double, alter and reorder",
-    "glitches": "has single calls that are late or fail",
-    "half_open": "has connections that are half open",
-}
 _HOW: Final = {False: "", True: " as parts"}
 _ASKED: Final = {
     "none": "",
@@ -48,7 +25,7 @@ _ASKED: Final = {
 
 
 def timeline(
-    history: Sequence[ObjectOperation], injections: Sequence[Injection], load_from_us: int, prefix: str
+    history: Sequence[ObjectOperation], injections: Sequence[Fault], load_from_us: int, prefix: str
 ) -> list[str]:
     """Operations and faults in order. The final reads are one line, as every node is asked for everything."""
     entries = [(each.invoke_us, _operation(each, prefix)) for each in history if not each.client.startswith(LAST_LOOK)]
@@ -114,7 +91,7 @@ def _answer(operation: ObjectOperation) -> str:
     return f"generation {operation.generation}"
 
 
-def _fault(injection: Injection) -> str:
-    lasted_s = (injection.end_us - injection.start_us) / 1e6
+def _fault(injection: Fault) -> str:
+    lasted_s = ((injection.end_us or injection.start_us) - injection.start_us) / 1e6
     names = ", ".join(injection.nodes)
-    return f"{names} {_BROKEN[injection.nemesis]}, for {lasted_s:.2f} s"
+    return f"{names} {NEMESES[injection.kind].predicate}, for {lasted_s:.2f} s"

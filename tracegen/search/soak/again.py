@@ -1,18 +1,25 @@
 """Checks kept runs again with the current spec and checker, or repeats them."""
 
+import re
+import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
 from checker.progress import Notify
+from checker.run_file import RunFile
 from checker.verdict import Verdict
-from tracegen.backends.choice import execute_on
-from tracegen.core import scenario as scenarios
-from tracegen.core.errors import HarnessError
+from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
-from tracegen.runner.checking import Checked, verify
-from tracegen.search.shrink.recorded import report_of
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import System
+from tracegen.runner.checking import check, checker_verify
+from tracegen.runner.report import read_report
+from tracegen.runner.run import run, suite_of
+from tracegen.systems.amberio.system import Amberio
+from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_in
 
 
 @dataclass(frozen=True)
@@ -41,36 +48,55 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
     return found
 
 
-async def judge_again(run_paths: RunPaths) -> Judged:
+def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str, str] | None = None) -> System:
+    """The system of a kept run, which the user must confirm: plug-ins and options run code. Raises HarnessError."""
+    named, recorded = system_named_in(run_paths.scenario) if run_paths.scenario.exists() else (DEFAULT, {})
+    given = {key: redacted(value, options or {}) for key, value in (options or {}).items()}
+    if (name is None and named != DEFAULT) or given != recorded:
+        words = shlex.join([f"--system={named}", *(f"--set={key}={value}" for key, value in recorded.items())])
+        raise HarnessError(f"{run_paths.root} was run with a plug-in, which is code; if you trust it, give {words}")
+    return load(name or DEFAULT, options) if name or options else Amberio.with_mutants(read_report(run_paths).mutants)
+
+
+async def judge_again(run_paths: RunPaths, system: System | None = None) -> Judged:
     """Check a kept run with the current checker."""
     was = _verdict(run_paths)
-    checked = await verify(run_paths)
-    return Judged(str(run_paths.root), was, checked.verdict.status, why=first_reason(checked))
+    if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
+        verdict = await checker_verify(run_paths)
+    else:
+        system = system or system_of(run_paths)
+        verdict = await check(suite_of(system, _scenario(system, run_paths)).checkers, run_paths)
+    return Judged(str(run_paths.root), was, verdict.status, why=first_reason(verdict))
 
 
-async def run_again(run_paths: RunPaths, notify: Notify) -> tuple[Judged, RunPaths]:
+async def run_again(run_paths: RunPaths, notify: Notify, system: System | None = None) -> tuple[Judged, RunPaths]:
     """Repeat a run with the same scenario, seed, backend and mutants, in a new directory beside it."""
-    report = report_of(run_paths)
-    was = _verdict(run_paths) or (await verify(run_paths)).verdict.status
-    scenario = scenarios.load(run_paths.scenario)
+    system, backend = system or system_of(run_paths), read_report(run_paths).backend
+    was = _verdict(run_paths) or (await judge_again(run_paths, system)).now
     again = new_run(run_paths.root.parent, f"{run_paths.root.name}-again")
-    await execute_on(report.backend, scenario, report.seed, again, mutants=report.mutants, notify=notify)
-    notify("checking")
-    checked = await verify(again)
-    return Judged(str(again.root), was, checked.verdict.status, why=first_reason(checked)), again
+    verdict = await run(system, _scenario(system, run_paths), again, backend=backend, notify=notify)
+    return Judged(str(again.root), was, verdict.status, why=first_reason(verdict)), again
 
 
-def first_reason(checked: Checked) -> str:
+def _scenario(system: System, run_paths: RunPaths) -> Scenario:
+    scenario = scenario_for(system, run_paths.scenario)
+    if not re.fullmatch(r"[\w:-]*", scenario.clients.model):
+        raise HarnessError(
+            f"{run_paths.scenario} names a model's file, which is code; if you trust it, `tracegen run` it"
+        )
+    return scenario
+
+
+def first_reason(verdict: Verdict) -> str:
     """The first reason why a run is not accepted, in one line; "" if it is."""
-    verdict = checked.verdict
     for each in verdict.anomalies:
         return f"{each.key}: {each.event.id if each.event else each.name}" if each.key else each.explanation
     return next(iter(verdict.reasons), "")
 
 
-def what_went_wrong(checked: Checked) -> str:
+def what_went_wrong(verdict: Verdict) -> str:
     """The reason why a run failed, in one line; "" if it did not. An inadequate run has not failed."""
-    return first_reason(checked) if checked.verdict.status == "refused" else ""
+    return first_reason(verdict) if verdict.status == "refused" else ""
 
 
 def _verdict(run_paths: RunPaths) -> str:

@@ -15,15 +15,15 @@ from typer.testing import CliRunner
 
 from checker.trace import manifest
 from tracegen.cli.main import app
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
-from tracegen.core.writing import to_toml
+from tracegen.runner.scenario_file import to_toml
 from tracegen.search import coverage
 from tracegen.search.guidance import FRESH_FIRST, Guide, guided_results
 from tracegen.search.seeds import SeedSearch
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.findings import look
@@ -119,7 +119,7 @@ def test_the_branches_are_those_of_the_manifest_and_what_is_unreachable_is_among
 # -- variations
 
 
-def assert_can_be_outlived(scenario: Scenario) -> None:
+def assert_can_be_outlived(scenario: AmberioScenario) -> None:
     """The scenario can be written and read as a file, and no two faults conflict."""
     parsed = scenarios.parse(tomllib.loads(to_toml(scenario)), scenario.path)
     assert parsed == scenario
@@ -144,7 +144,7 @@ def test_a_variation_of_what_is_drawn_can_be_outlived_as_well(way: Variation, se
 # -- steering
 
 
-def drawn(seed: int) -> Scenario:
+def drawn(seed: int) -> AmberioScenario:
     return replace(draw(seed), name=f"drawn-{seed}")
 
 
@@ -161,7 +161,7 @@ def test_what_reaches_something_rare_is_varied_more_than_what_all_runs_reach() -
 
 
 def test_the_same_answers_make_the_same_scenarios() -> None:
-    def followed(guide: Guide) -> list[Scenario]:
+    def followed(guide: Guide) -> list[AmberioScenario]:
         made = []
         for seed in range(1, 40):
             made.append(guide.next(seed))
@@ -193,7 +193,7 @@ def test_a_guided_swarm_is_the_same_on_one_process_and_on_two(tmp_path: Path) ->
     assert not any(found for _, found, _ in alone)
 
 
-def world(scenario: Scenario) -> frozenset[tuple[str, ...]]:
+def world(scenario: AmberioScenario) -> frozenset[tuple[str, ...]]:
     """Takes the place of runs: rare features are reached only by scenarios that already had them in part."""
     counts = Counter(fault.nemesis for fault in scenario.faults)
     found: set[tuple[str, ...]] = {

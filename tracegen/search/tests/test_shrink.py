@@ -8,31 +8,39 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.history.amberio.operations import ObjectOperation, read_operations
-from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
 from tracegen.cli.main import app
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.runner.report import read_report
 from tracegen.search.shrink.attempts import way
 from tracegen.search.shrink.passes import plainer_archive
-from tracegen.search.shrink.recorded import recorded, report_of
+from tracegen.search.shrink.recorded import recorded
 from tracegen.search.shrink.shrinking import shrink, write
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import (
+    NO_ARCHIVE,
+    AmberioScenario,
+    ArchiveShape,
+    ClusterShape,
+    LoadShape,
+    ModeRule,
+    SizeRange,
+)
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.deep
 
 MIX = {"put": 40.0, "get": 30.0, "delete": 8.0, "put_replay": 15.0, "put_if_match": 8.0, "get_range": 4.0, "list": 2.0}
-SCENARIO = Scenario(
+SCENARIO = AmberioScenario(
     name="stirred",
     says="A bit of everything.",
     group="",
     duration_s=1.5,
     seed=1,
     cluster=ClusterShape(5, 3, 2),
-    workload=Workload(
+    workload=LoadShape(
         clients_per_node=2,
         think_ms=15.0,
         keys=6,
@@ -73,7 +81,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     mutant: str, failing: Failing, tmp_path: Path
 ) -> None:
     run_paths = failing(mutant)
-    ways = set(map(way, look(run_paths, report_of(run_paths)).found))
+    ways = set(map(way, look(run_paths, read_report(run_paths)).found))
     shrunk = shrink(run_paths)
     assert len(shrunk.scenario.operations) <= OPERATIONS_MAX
     assert len(shrunk.scenario.faults) <= FAULTS_MAX
@@ -123,7 +131,7 @@ def test_an_archive_that_does_not_matter_is_shrunk_away_and_one_that_does_is_mad
     scenario = replace(SCENARIO, archive=archive, faults=())
     assert plainer_archive(scenario, lambda candidate: candidate).archive == NO_ARCHIVE
 
-    def evicts(candidate: Scenario) -> Scenario | None:
+    def evicts(candidate: AmberioScenario) -> AmberioScenario | None:
         return candidate if candidate.archive.evict_above_bytes else None
 
     assert plainer_archive(scenario, evicts).archive == ArchiveShape("s3", "write_back", evict_above_bytes=9)

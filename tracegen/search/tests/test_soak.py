@@ -16,12 +16,13 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.tests.support import verdict_with
-from tracegen.backends.choice import BACKENDS, can_do
 from tracegen.cli.main import app
-from tracegen.core import scenario as scenarios
-from tracegen.core.writing import to_toml
+from tracegen.runner.backends import BACKENDS, can_do
+from tracegen.runner.scenario_file import to_toml
 from tracegen.search.soak.draw import MUTANTS, draw, may_meet
 from tracegen.search.soak.soaking import Soaked, _one
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.system import Amberio
 
 pytestmark = pytest.mark.deep
 
@@ -68,15 +69,13 @@ def failed(tmp_path_factory: pytest.TempPathFactory) -> Soaked:
     """A run of a mutant, as a soak test makes it."""
     scenario = scenarios.find("mutant-quorum-of-one")
     runs = tmp_path_factory.mktemp("soak")
-    return asyncio.run(_one("sim", scenario, runs, ["quorum-of-one"], lambda _: None))
+    return asyncio.run(_one(Amberio.with_mutants(["quorum-of-one"]), "sim", scenario, runs, lambda _: None))
 
 
 def test_a_failing_run_is_kept_whole(failed: Soaked) -> None:
     assert (failed.result, failed.scenario, failed.seed) == ("failed", "mutant-quorum-of-one", 1)
     kept = Path(failed.run)
-    assert {"run.json", "scenario.toml", "history.ndjson", "faults.ndjson", "verdict.json"} <= {
-        file.name for file in kept.iterdir()
-    }
+    assert {"run.json", "scenario.toml", "history.ndjson", "verdict.json"} <= {file.name for file in kept.iterdir()}
     assert list((kept / "traces").glob("*.ndjson"))
 
 
@@ -102,7 +101,7 @@ def test_an_interrupted_soak_test_stops_its_nodes_and_leaves_nothing(backend: st
 
 
 def test_a_run_that_is_accepted_is_counted_and_not_kept(tmp_path: Path) -> None:
-    done = asyncio.run(_one("sim", scenarios.find("quiet"), tmp_path, [], lambda _: None))
+    done = asyncio.run(_one(Amberio.with_mutants(), "sim", scenarios.find("quiet"), tmp_path, lambda _: None))
     assert (done.result, done.run, list(tmp_path.iterdir())) == ("accepted", "", [])
 
 

@@ -13,12 +13,13 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.tests.support import verdict_with
+from checker.verdict import Verdict
 from impl.tests.waiting import run_in_idle_time
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import Checked
 from tracegen.search.soak import soaking
+from tracegen.systems.amberio.system import Amberio
 
 pytestmark = pytest.mark.gate
 
@@ -41,7 +42,7 @@ class Runs:
     def monotonic(self) -> float:
         return self.made * RUN_S
 
-    async def execute(self, backend: str, scenario: object, seed: int, run_paths: RunPaths, **_: Any) -> Any:
+    async def execute(self, system: object, scenario: object, run_paths: RunPaths, **_: Any) -> Any:
         self.made += 1
         run_paths.make()
         if self.result == "not made":
@@ -50,9 +51,9 @@ class Runs:
             await asyncio.Event().wait()
         return SimpleNamespace(inadequate=["nothing bit"] if self.result == "no evidence" else [])
 
-    async def verify(self, run_paths: RunPaths) -> Checked:
+    async def check(self, checkers: object, run_paths: RunPaths) -> Verdict:
         status: Any = {"accepted": "accepted", "failed": "refused"}.get(self.result, "unchecked")
-        return Checked(verdict_with(status, "n1 died"), 0, "", 0.1)
+        return verdict_with(status, "n1 died")
 
 
 def soaked(monkeypatch: pytest.MonkeyPatch, room: Path, *results: str) -> tuple[int, list[dict[str, Any]]]:
@@ -65,8 +66,8 @@ def soaked(monkeypatch: pytest.MonkeyPatch, room: Path, *results: str) -> tuple[
 
 def replace(monkeypatch: pytest.MonkeyPatch, runs: Runs) -> None:
     monkeypatch.setattr(soaking, "time", runs)
-    monkeypatch.setattr(soaking, "execute_on", runs.execute)
-    monkeypatch.setattr(soaking, "verify", runs.verify)
+    monkeypatch.setattr(soaking, "record", runs.execute)
+    monkeypatch.setattr(soaking, "check", runs.check)
 
 
 @pytest.mark.parametrize(
@@ -109,7 +110,7 @@ def test_nothing_is_left_of_a_run_that_is_interrupted(tmp_path: Path, monkeypatc
     replace(monkeypatch, runs)
 
     async def follow() -> None:
-        async for _ in soaking.soak("process", 1, 60.0, tmp_path, (), lambda _: None):
+        async for _ in soaking.soak(Amberio.with_mutants, "process", 1, 60.0, tmp_path, lambda _: None):
             pass
 
     with pytest.raises(TimeoutError):

@@ -1,8 +1,7 @@
-"""What the harness knows about Amberio from outside: its configuration, URLs, headers, slots and trace events.
+"""Amberio's plug-in: all that the harness knows about its configuration, APIs, slots and trace events.
 
-`system` is its plug-in. For scenarios, `process_cluster` and `docker_cluster` start it, `workload` has its clients, and
-`watch`, `archive`, `convergence` and `discarded` check what it did. Nothing here imports the server.
-docs/internals/decisions.md, 9, lists what else is about Amberio.
+`system.py` starts its nodes, `scenario.py` has its tables of a scenario, and `suite.py` its workloads. Only the
+simulator and what runs in it (`sim`, `features`, `targets`) import the server.
 """
 
 from typing import Final

@@ -69,7 +69,7 @@ def read_code(reader: TableReader, key: str, default: str) -> str:
     """A scenario's name of a code."""
     spelled = reader.text(key, default)
     if spelled not in (default, "none") and not _SPELLED.fullmatch(spelled):
-        reader.fault(key, f"is {spelled!r}", 'use "none", or a code like "rs 4+2", "lrc 6+2+2" or "replication 1"')
+        reader.error(key, f"is {spelled!r}", 'use "none", or a code like "rs 4+2", "lrc 6+2+2" or "replication 1"')
     return spelled
 
 

@@ -8,8 +8,8 @@ from typing import Final
 
 import yaml
 
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio import codes
+from tracegen.systems.amberio.scenario import ClusterShape
 
 DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
 REQUEST_S: Final = 3.0

@@ -162,13 +162,13 @@ def read_all(
     for reader in readers[:LISTED_MAX]:
         operation = _read(reader, nodes, duration_s, kinds, last)
         if operation.kind in REPLAYS and (operation.client, operation.again) not in puts:
-            reader.fault("again", f"is {operation.again}", f"no put before it is {operation.client}'s of that number")
+            reader.error("again", f"is {operation.again}", f"no put before it is {operation.client}'s of that number")
         if operation.kind in WITH_BODY:
             puts.add((operation.client, operation.op))
         last[operation.client] = operation.op
         listed.append(operation)
     for reader in readers[LISTED_MAX:]:
-        reader.fault("kind", "is too much", f"list at most {LISTED_MAX} operations")
+        reader.error("kind", "is too much", f"list at most {LISTED_MAX} operations")
         break
     return tuple(listed)
 
@@ -179,11 +179,11 @@ def _read(
     kind = reader.choice("kind", None, kinds)
     for key, able in _ONLY_FOR.items():
         if reader.has(key) and kind not in able:
-            reader.fault(key, f"does nothing for {kind}", f"leave it out; it is for {', '.join(able)}")
+            reader.error(key, f"does nothing for {kind}", f"leave it out; it is for {', '.join(able)}")
     client = reader.matching("client", _CLIENT, "a name of letters and digits")
     op = reader.integer("op", last[client] + 1, 1, 10**9)
     if op <= last[client]:
-        reader.fault("op", f"is {op}", f"{client} is at {last[client]} already: numbers of a client go up")
+        reader.error("op", f"is {op}", f"{client} is at {last[client]} already: numbers of a client go up")
     operation = Listed(
         at_s=reader.number("at_s", 0.0, 0.0, duration_s),
         client=client,
@@ -203,7 +203,7 @@ def _read(
         like=reader.matching("like", _MAKER, "client and number, as c/1") if reader.has("like") else "",
     )
     if operation.span[0] < 0 and operation.span[1] != -1:
-        reader.fault(
+        reader.error(
             "span", f"is {list(operation.span)}", "a range that is counted from the end ends there, as [-5, -1]"
         )
     reader.finish()

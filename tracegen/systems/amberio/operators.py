@@ -21,7 +21,7 @@ In the end all nodes are added, so that the usual checks apply. The cluster must
 import asyncio
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final, Literal
 
@@ -29,8 +29,9 @@ import msgspec
 
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.core.scenario import ClusterShape
+from tracegen.core.workload import Workload
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
+from tracegen.systems.amberio.scenario import ClusterShape
 
 AGAIN_S: Final = 0.1
 TIMEOUT_S: Final = 60.0
@@ -43,8 +44,8 @@ Request = Mapping[str, object]
 """The body of a request to the admin API."""
 
 
-class Operators(ABC):
-    """The operators of one run. After `end`, `late` has what they still waited for when the load ended.
+class Operators(Workload, ABC):
+    """The operators of one run. After `stop`, `late` has what they still waited for when the load ended.
 
     `least_write_quorum` is the smallest that the cluster has had, or has been asked for.
     """
@@ -77,14 +78,14 @@ class Operators(ABC):
         """What must be done in the end, and is not yet."""
         return await self.unfinalized()
 
-    async def run(self, step: str) -> None:
+    async def run_step(self, step: str) -> None:
         """Take one step of the script. Raises HarnessError if it is none."""
         match step.split():
             case ["random"]:
                 await asyncio.gather(self._improvise(), self._improvise())
             case ["churn", epochs]:
                 for epoch in range(int(epochs)):
-                    await self.run(f"limit {10**8 + epoch}")
+                    await self.run_step(f"limit {10**8 + epoch}")
             case ["settle"]:
                 while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # many things end this
                     await asyncio.sleep(AGAIN_S)
@@ -105,11 +106,14 @@ class Operators(ABC):
             case _:
                 await asyncio.gather(*(self._insist("members", self._parsed(each)) for each in step.split("&")))
 
-    async def begin(self) -> None:
+    def left_unchecked(self) -> Sequence[str]:
+        return self.late
+
+    async def set_up(self) -> None:
         """Start the script."""
         self._script = asyncio.create_task(self._follow())
 
-    async def end(self) -> list[str]:
+    async def stop(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
         if any(step.startswith(("settle", "removed", "plan")) for step in self._steps_left):
             self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unfinalized())}"]
@@ -132,7 +136,7 @@ class Operators(ABC):
 
     async def _follow(self) -> None:
         while self._steps_left and not self._is_over:
-            await self.run(self._steps_left[0])
+            await self.run_step(self._steps_left[0])
             del self._steps_left[0]
 
     async def _improvise(self) -> None:

@@ -1,21 +1,16 @@
 """Asks Amberio's nodes what backends and faults need to know: whether one is ready, and which coordinates a path."""
 
 import asyncio
-from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import product
-from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from tracegen.backends.connection import HttpConnection
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.core.run_paths import last_lines
 
 HEALTH: Final = "/_/api/v1/healthz"
-READY_S: Final = 120.0
 CONNECTED_S: Final = 30.0
 RESPONSE_S: Final = 1.0
 """How long a node may take to respond on an idle machine."""
@@ -31,31 +26,6 @@ def says_ready(answer: Response) -> bool:
     One that is catching up counts, too: it serves, and faults must be able to meet it then.
     """
     return answer.status == 200 or any(reason in answer.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
-
-
-async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:
-    """Wait until a node is ready. Raises HarnessError if that takes too long, or if the node dies."""
-    clock = asyncio.get_running_loop().time
-    end_s = clock() + READY_S
-    connection = HttpConnection(*address)
-    result = "nothing"
-    try:
-        while clock() < end_s:
-            died = death()
-            if died is not None:
-                raise HarnessError(died)
-            try:
-                response = await connection.request("GET", HEALTH, (), None, 5 * RESPONSE_S)
-            except (NotSent, Lost) as error:
-                result = str(error)
-            else:
-                if says_ready(response):
-                    return
-                result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
-            await asyncio.sleep(POLL_S)
-    finally:
-        connection.close()
-    raise HarnessError(f"{node} is not ready after {READY_S:g} s; it says: {result}{last_lines(log)}")
 
 
 async def until_connected(cluster: Cluster) -> None:

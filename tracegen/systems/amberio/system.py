@@ -1,41 +1,67 @@
-"""Amberio as a plug-in like any other: `tracegen system amberio`, and `tracegen s3 --break amberio`.
+"""Amberio's plug-in: how its nodes start on each backend, and which workloads and checkers a scenario gets.
 
-Its clients use no generations and no write ids, so their history is judged as a black box. TLC judges the traces.
+A scenario with `[clients]` or `[rotation]` treats it as a black box, like any other system: those clients use no
+generations and no write ids. All other scenarios have Amberio's own tables (`scenario.py`) and workloads (`suite.py`).
 """
 
+import os
 import secrets
-from collections.abc import Mapping
-from contextlib import closing
+import sys
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
 from email.utils import parsedate_to_datetime
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 from urllib.parse import quote
 
-from checker.resources import spec_file
-from tracegen.core.cluster import Response
+from checker.progress import Notify
+from checker.resources import package_directory, spec_file
+from tracegen.backends.docker.cluster import DockerCluster
+from tracegen.backends.docker.engine import connect
+from tracegen.core.cluster import Cluster, Existing, PluginCluster, Response
 from tracegen.core.errors import HarnessError
-from tracegen.core.scenario import ClusterShape
-from tracegen.core.system import Call, Client, Node, Refused, System
+from tracegen.core.nemesis import Capability
+from tracegen.core.reading import TableReader
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import Call, Client, ContainerOptions, Node, Refused, System
+from tracegen.core.workload import Suite
+from tracegen.faults.registry import needs_of
 from tracegen.mutants.process import with_changes, write_changes
+from tracegen.mutants.start import PROGRAM
+from tracegen.runner.checking import checker_verify
+from tracegen.runner.report import RunReport
+from tracegen.runner.run import record
 from tracegen.systems.amberio import MANIFEST_NAME
-from tracegen.systems.amberio.node_config import REQUEST_S, Site, node_config, write_config
-from tracegen.systems.amberio.probes import HEALTH, says_ready
-from tracegen.systems.amberio.process_cluster import SERVER
+from tracegen.systems.amberio.archive.s3 import S3Behind, container_server, process_server
+from tracegen.systems.amberio.node_config import NO_SECTIONS, REQUEST_S, Site, disks_below, node_config, write_config
+from tracegen.systems.amberio.probes import HEALTH, coordinator_of, says_ready
+from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ClusterShape, read_tables
+from tracegen.systems.amberio.suite import workloads_of
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import refused
 
 TIMEOUT_S: Final = REQUEST_S + 1.0
 SIZES: Final = ("3", "5", "7")
+IMAGE_USER: Final = "10001"
+IMAGE_FAKETIME: Final = "/opt/rig/libfaketime.so"
 
 
 class Amberio(System):
-    """Every node replicates everything. `--set nodes=5` changes their number; `--set mutant=NAME` plants a bug."""
+    """`--set mutant=NAME` plants a bug. As a black box, `--set nodes=5` changes the number of nodes and replicas."""
 
     workloads = ("cas-register", "register")
     faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
     options: Mapping[str, str] = {"nodes": "3", "mutant": ""}
     manifest = spec_file(MANIFEST_NAME)
+    probe_path = HEALTH
+    exits_cleanly = True
+    ready_s = 120.0
+    simulator = "tracegen.systems.amberio.sim.session:simulate_system"
+    program: Sequence[str] = (sys.executable, "-m", "impl.server")
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         super().__init__(name, folder, options)
@@ -43,31 +69,126 @@ class Amberio(System):
             raise HarnessError(f"nodes is {self.options['nodes']!r}; use one of {', '.join(SIZES)}")
         count = int(self.options["nodes"])
         self._shape = ClusterShape(nodes=count, factor=count, min_write_replicas=count // 2 + 1)
+        self._archive = NO_ARCHIVE
+        self._s3: S3Behind | None = None
         self._secret = secrets.token_hex(16)
         self.nodes = self._shape.node_ids
+        self.mutants = tuple(self.options["mutant"].splitlines())
+
+    @classmethod
+    def with_mutants(cls, mutants: Sequence[str] = ()) -> Self:
+        """The plug-in, with these bugs."""
+        return cls("amberio", package_directory("tracegen.systems.amberio"), {"mutant": "\n".join(mutants)})
+
+    def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
+        is_black_box = reader.has("clients") or reader.has("rotation")
+        return super().read_scenario(reader, scenario) if is_black_box else read_tables(reader, scenario)
+
+    def own_suite(self, scenario: Scenario) -> Suite | None:
+        if not isinstance(scenario, AmberioScenario):
+            return None
+        return Suite(partial(workloads_of, scenario, self.mutants), [checker_verify])
+
+    def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
+        self._paths = RunPaths(run_paths.root.absolute())
+        self._paths.make()
+        if isinstance(scenario, AmberioScenario):
+            self._shape, self._archive, self.nodes = scenario.cluster, scenario.archive, scenario.nodes
+        if self.mutants:
+            write_changes(self.mutants, self._paths.changes)
+        if self._archive.kind == "directory":
+            self._paths.archive.mkdir(exist_ok=True)
+        if backend == "docker":
+            self._use_containers(Capability.CLOCK in needs_of(scenario).values(), notify)
+
+    @asynccontextmanager
+    async def running_archive(
+        self, cluster: PluginCluster, existing: Sequence[Existing]
+    ) -> AsyncIterator[S3Behind | None]:
+        if self._archive.kind != "s3":
+            yield None
+            return
+        log, changes = self._paths.log("archive"), self._paths.archive_changes
+        if isinstance(cluster, DockerCluster):
+            server = container_server(cluster, str(self.container.machine_image), changes)
+        else:
+            server = process_server(log)
+        self._s3 = S3Behind(self.nodes, server, log, changes, self._archive.request_lifetime_s)
+        try:
+            await self._s3.start(existing)
+            yield self._s3
+        finally:
+            await self._s3.stop()
 
     def prepare(self, node: Node) -> None:
-        sites = {
-            name: Site(name, *each.address, [str(each.data)], str(each.traces)) for name, each in self.cluster.items()
-        }
-        routes = {name: str(peer.advertised["client"]) for name, peer in self.cluster.items() if peer != node}
-        config = node_config(sites[node.name], list(sites.values()), self._shape, self._secret, routes=routes)
+        sites = {name: self._site(each) for name, each in self.cluster.items()}
+        routes = {name: str(address) for name, address in node.routes.items()}
+        place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.archive)}}
+        archive = self._archive.sections(place) if self._archive.is_there else NO_SECTIONS
+        own, every = sites[node.name], list(sites.values())
+        config = node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
         write_config(node.home / "config.yaml", config)
-        if self.options["mutant"]:
-            write_changes([self.options["mutant"]], node.home / "changes.json")
+        owner = node.home.stat()
+        for path in (*node.home.glob("*.yaml"), *self.container.writable):
+            os.chown(path, owner.st_uid, owner.st_gid)
 
     def command(self, node: Node) -> list[object]:
-        server = with_changes(SERVER, node.home / "changes.json") if self.options["mutant"] else SERVER
-        return [*server, "--config", node.home / "config.yaml", "--node", node.name]
+        program = with_changes(self.program, self._paths.changes) if self.mutants else self.program
+        return [*program, "--config", node.home / "config.yaml", "--node", node.name]
 
     def is_ready(self, node: Node) -> bool:
-        return says_ready(_request(node, "GET", HEALTH))
+        response = _request(node, "GET", HEALTH)
+        if not says_ready(response):
+            raise HarnessError(f"{response.status} {response.body[:200].decode(errors='replace')}")
+        return True
 
     def client(self, node: Node) -> Client:
         return RegisterClient(node)
 
+    async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
+        """The preferred replica of the hottest key."""
+        if isinstance(scenario, AmberioScenario):
+            return await coordinator_of(scenario.keys[0], cluster, timeout_s)
+        return await super().coordinator(scenario, cluster, timeout_s)
+
     def wall_clock_s(self, node: Node) -> float:
         return parsedate_to_datetime(_request(node, "GET", HEALTH).headers[b"date"].decode()).timestamp()
+
+    def _site(self, node: Node) -> Site:
+        # a machine keeps the file that fills its disk at the top
+        disks = disks_below(str(node.data / node.name if self.image else node.data), self._shape.disks_per_node)
+        return Site(node.name, *node.address, disks, str(node.traces))
+
+    def _use_containers(self, needs_faketime: bool, notify: Notify) -> None:
+        from tracegen.backends.docker.images import images  # late: only this backend needs its libraries
+
+        with closing(connect()) as client:
+            built = images(client, notify)
+        self.image = built.rig if needs_faketime else built.node
+        self.user = IMAGE_USER
+        self.program = ("python3", *self.program[1:])
+        self.container = ContainerOptions(
+            machine_image=built.rig,
+            replaces_entry_point=True,
+            capabilities=(),
+            faketime=IMAGE_FAKETIME,
+            read_only=(PROGRAM, self._paths.changes) if self.mutants else (),
+            writable=(self._paths.archive,) if self._archive.kind == "directory" else (),
+        )
+
+
+async def execute_on(
+    backend: str,
+    scenario: AmberioScenario,
+    seed: int,
+    run_paths: RunPaths,
+    *,
+    mutants: Sequence[str] = (),
+    notify: Notify = lambda _: None,
+) -> RunReport:
+    """Record a run of Amberio with this seed and these mutants. Raises HarnessError."""
+    system = Amberio.with_mutants(mutants)
+    return await record(system, replace(scenario, seed=seed), run_paths, backend=backend, notify=notify)
 
 
 class RegisterClient(Client):

@@ -8,13 +8,13 @@ The protocol is safe either way, so traces cannot show this; only the clients' w
 from collections.abc import Sequence
 from typing import Final
 
+from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.faults.inject import Injection
 
 LINES_MAX: Final = 5
 
 
-def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Injection], wait_max_s: float) -> list[str]:
+def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Fault], wait_max_s: float) -> list[str]:
     """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is an answer."""
     found = []
     for operation in operations:
@@ -31,8 +31,8 @@ def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Injectio
     return found[:LINES_MAX]
 
 
-def _faults_met(operation: ObjectOperation, injections: Sequence[Injection], wait_max_s: float) -> set[str]:
+def _faults_met(operation: ObjectOperation, injections: Sequence[Fault], wait_max_s: float) -> set[str]:
     """The kinds of faults that hit a node that the operation used, unless it has had `wait_max_s` to catch up."""
     since_us = operation.invoke_us - wait_max_s * 1e6
     asked = set(operation.tried or (operation.node,))
-    return {each.nemesis for each in injections if each.end_us >= since_us and asked & set(each.nodes)}
+    return {each.kind for each in injections if (each.end_us or 0) >= since_us and asked & set(each.nodes)}

@@ -10,7 +10,8 @@ from typing import Final
 from urllib.parse import unquote
 
 from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
-from tracegen.systems.s3.session import BACKOFF_S, Session, together
+from tracegen.core.calling import together
+from tracegen.systems.s3.session import BACKOFF_S, Session
 
 TIMEOUT_S: Final = 20.0
 """How long the clean-up goes on while no request succeeds."""

@@ -10,8 +10,9 @@ from typing import Final
 
 from checker.history.s3.calls import WRITES, Request
 from checker.history.s3.replay import UNKNOWN_WRITES_MAX
+from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart
-from tracegen.systems.s3.session import SMALL_BYTES, Session, together
+from tracegen.systems.s3.session import SMALL_BYTES, Session
 
 TEAM_CLIENTS: Final = 4
 FOLDER_OPERATIONS: Final = 100

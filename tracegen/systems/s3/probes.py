@@ -10,8 +10,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from checker.history.s3.calls import Request
-from tracegen.systems.s3 import connection, multipart
-from tracegen.systems.s3.session import Session, together
+from tracegen.clients import http
+from tracegen.core.calling import together
+from tracegen.systems.s3 import multipart
+from tracegen.systems.s3.session import Session
 
 WRITER, READER = 0, 1
 PART_BYTES: Final = 5 * 1024 * 1024
@@ -126,7 +128,7 @@ async def spoiled_parts(session: Session) -> None:
     damaged = await session.send(WRITER, replace(part, body=session.body(), checksum="md5", delivery="damaged"))
     if intact.is_ok and damaged.outcome == "failed":
         await session.send(WRITER, replace(part, body=session.body(LARGE_BYTES), delivery="cut"))
-        await asyncio.sleep(connection.PAUSE_S)
+        await asyncio.sleep(http.PAUSE_S)
         await session.send(WRITER, multipart.completion([intact]))
         await session.get(READER, key)
 
@@ -139,7 +141,7 @@ async def broken_connections(session: Session) -> None:
     for key in (new, existing):
         await session.send(WRITER, Request("PutObject", key, session.body(LARGE_BYTES), delivery="cut"))
     await session.send(WRITER, Request("PutObject", unheard, session.body(), delivery="unheard"))
-    for pause_s in (0, connection.PAUSE_S):
+    for pause_s in (0, http.PAUSE_S):
         await asyncio.sleep(pause_s)
         for key in keys:
             await session.get(READER, key)

@@ -10,8 +10,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from checker.history.s3.calls import Request
-from tracegen.systems.s3 import connection, multipart
-from tracegen.systems.s3.session import Session, together
+from tracegen.clients import http
+from tracegen.core.calling import together
+from tracegen.systems.s3 import multipart
+from tracegen.systems.s3.session import Session
 
 SLOW_BYTES: Final = 64 * 1024
 UPLOADS_MAX: Final = 8
@@ -30,7 +32,7 @@ async def race_slow_bodies(session: Session) -> None:
     """A second body begins while the first is paused, so a store that checks only on arrival lets both through."""
 
     async def send(client: int, put: Request) -> None:
-        await asyncio.sleep(client * connection.PAUSE_S / 2)
+        await asyncio.sleep(client * http.PAUSE_S / 2)
         await session.send(client, replace(put, body=session.body(SLOW_BYTES), delivery="slow"))
 
     await _race(session, "slow", lambda put: together(send(client, put) for client in (0, 1)))

@@ -2,12 +2,14 @@
 
 import asyncio
 import itertools
+import os
+import ssl
 import time
 import uuid
 from collections import defaultdict
-from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from functools import cache
+from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -17,9 +19,11 @@ from botocore.credentials import Credentials
 from msgspec.structs import replace
 
 from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Call, Piece, Reply, Request
+from tracegen.clients.http import HttpConnection
 from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.history import Recorder, RunClock
 from tracegen.systems.s3 import wire
-from tracegen.systems.s3.connection import Connection, HttpRequest, connect
+from tracegen.systems.s3.wire import HttpRequest
 
 TIMEOUT_S: Final = 30.0
 OUTAGE_S: Final = 60.0
@@ -30,8 +34,6 @@ SMALL_BYTES: Final = 100
 REPLY_BYTES: Final = 4096
 SPARE_REPLY_BYTES: Final = 16 * 1024 * 1024
 """Recorded replies may take REPLY_BYTES on average, and this much more. One that does not fit counts as lost."""
-
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
@@ -48,22 +50,22 @@ class Target:
 class Session:
     """The clients of one run, numbered from 0 and spread over the addresses. All keys begin with `prefix`."""
 
-    def __init__(self, target: Target, clients: int) -> None:
-        name = f"amberio-certificate-{uuid.uuid4().hex[:12]}"
+    def __init__(self, target: Target, clients: int, recorder: Recorder | None = None) -> None:
+        name = f"amberio-conformance-{uuid.uuid4().hex[:12]}"
         self.target = target
         self.clients = clients
         self.bucket = target.bucket or name
         self.prefix = f"{name}/"
-        self.origin_s = time.monotonic()
+        self.recorder = recorder
+        self._now_us = (recorder.clock if recorder else RunClock()).now_us
         self.calls: list[Call] = []
-        self.acknowledged_writes = 0
         self.servers: set[str] = set()
         """The values of the Server header."""
         self.connection_error = ""
         self._free_bytes = SPARE_REPLY_BYTES
         self._labels = itertools.count(1)
         self._folders = itertools.count(1)
-        self._idle: dict[str, list[Connection]] = defaultdict(list)
+        self._idle: dict[str, list[HttpConnection]] = defaultdict(list)
         self._failing_since_s: dict[str, float] = {}
 
     def folder(self, purpose: str) -> str:
@@ -98,7 +100,8 @@ class Session:
                 len(self.calls), f"c{client}", f"{url}/{self.bucket}", request, reply, invoke_us, self._now_us()
             )
             self.calls.append(call)
-        self.acknowledged_writes += call.is_ok and request.action in PUTS
+            if self.recorder is not None:
+                self.recorder.record(call.as_operation(), is_write=request.action in PUTS)
         return call
 
     async def put(self, client: int, key: str, size_bytes: int = SMALL_BYTES) -> Call:
@@ -131,9 +134,6 @@ class Session:
     def _url(self, client: int) -> str:
         return self.target.urls[client % len(self.target.urls)]
 
-    def _now_us(self) -> int:
-        return int((time.monotonic() - self.origin_s) * 1e6)
-
     def _signed(self, url: str, message: HttpRequest) -> HttpRequest:
         headers = {"host": urlsplit(url).netloc, **message.headers}
         if self.target.credentials is not None:
@@ -144,18 +144,20 @@ class Session:
 
     async def _exchange(self, url: str, request: Request, message: HttpRequest) -> Reply:
         idle = self._idle[url]
-        while idle and not idle[-1].is_open:
-            idle.pop()
+        connection = idle.pop() if idle else connection_to(url)
+        method, target, headers, body = message
+        content, timeout_s = body if method in ("PUT", "POST") else None, self.target.timeout_s
         try:
-            connection = idle.pop() if idle else await connect(urlsplit(url))
-            response = await connection.exchange(message, request.delivery, self.target.timeout_s)
+            response = await connection.request(
+                method, target, [*headers.items()], content, timeout_s, request.delivery
+            )
         except NotSent as error:
             self.connection_error = str(error)
             return Reply(NO_REPLY, NOT_SENT)
         except Lost as error:
-            return Reply(NO_REPLY, str(error))
+            return Reply(NO_REPLY, "Timeout" if isinstance(error.__context__, TimeoutError) else "ConnectionClosed")
         idle.append(connection)
-        return self._admit(wire.decode(request, response), response.headers.get("server", ""))
+        return self._admit(wire.decode(request, response), response.headers.get(b"server", b"").decode("latin-1"))
 
     def _admit(self, reply: Reply, server: str) -> Reply:
         self._free_bytes += REPLY_BYTES
@@ -179,11 +181,13 @@ def is_unanswered(call: Call) -> bool:
     return is_open and call.request.delivery not in ("cut", "unheard")
 
 
-async def together(work: Iterable[Coroutine[Any, Any, Result]]) -> list[Result]:
-    """Run coroutines concurrently. If one raises HarnessError, the others are cancelled, and it is raised."""
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(each) for each in work]
-    except* HarnessError as errors:
-        raise errors.exceptions[0] from None
-    return [task.result() for task in tasks]
+def connection_to(url: str) -> HttpConnection:
+    """A connection to an endpoint, with TLS for https."""
+    parts = urlsplit(url)
+    port, tls = (443, _tls_context(os.environ.get("AWS_CA_BUNDLE"))) if parts.scheme == "https" else (80, None)
+    return HttpConnection(parts.hostname or "", parts.port or port, tls, is_wary=True)
+
+
+@cache
+def _tls_context(authorities: str | None) -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=authorities)

@@ -3,8 +3,8 @@
 import base64
 import hashlib
 import re
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_plus, urlencode
 from xml.etree.ElementTree import Element, ParseError
 from xml.sax.saxutils import escape
@@ -13,7 +13,7 @@ from defusedxml.ElementTree import fromstring
 from msgspec.structs import replace
 
 from checker.history.s3.calls import LISTS, READS, Entry, Reply, Request, content, digest
-from tracegen.systems.s3.connection import HttpRequest, HttpResponse
+from tracegen.core.cluster import Response
 
 DEFAULT_REGION: Final = "us-east-1"
 UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
@@ -56,6 +56,15 @@ _PAGING: Final = {
 def label(number: int) -> str:
     """The label of a body. With its newline it has 11 bytes, so bytes that are off by a block size differ."""
     return f"body{number:06}"
+
+
+class HttpRequest(NamedTuple):
+    """`target` is the path and the query, percent-encoded."""
+
+    method: str
+    target: str
+    headers: Mapping[str, str]
+    body: bytes
 
 
 def encode(request: Request, bucket: str, region: str) -> HttpRequest:
@@ -115,9 +124,10 @@ def _headers(request: Request, bucket: str, body: bytes) -> dict[str, str]:
     return {name: value for name, value in headers.items() if value}
 
 
-def decode(request: Request, response: HttpResponse) -> Reply:
+def decode(request: Request, response: Response) -> Reply:
     """What the response says. A success that cannot be understood gets the code MALFORMED: its outcome is unknown."""
-    headers, body = response.headers, bytes(response.body)
+    headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in response.headers.items()}
+    body = response.body
     if response.status >= 300:
         error = _parse(body)
         return Reply(response.status, "" if error is None else _text(error, "Code"))

@@ -1,6 +1,7 @@
 """`tracegen block` catches each lie of a server by the promise that it breaks, and accuses no honest server."""
 
 import asyncio
+import tempfile
 from collections.abc import Collection
 from functools import partial
 from pathlib import Path
@@ -12,21 +13,24 @@ from checker.history.amberio.model import VOLUME_GUARANTEES
 from checker.history.blocks import PROMISES, BlockRequest, Guarantee, find_anomalies
 from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
+from tracegen.core.run_paths import RunPaths
+from tracegen.runner.run import record
+from tracegen.systems.block.device import BlockServer, Plan, requests_of
 from tracegen.systems.block.liar import LIES, Liar
 from tracegen.systems.block.nbd import NbdDevice
-from tracegen.systems.block.run import Plan, Run
 
 
 def history_of(lie: str, seed: int, depth: int = 1) -> list[BlockRequest]:
-    async def record() -> list[BlockRequest]:
+    async def recorded(run_paths: RunPaths) -> list[BlockRequest]:
         async with await asyncio.start_server(Liar(lie).serve, "127.0.0.1", 0) as server:
             connect = partial(NbdDevice.connect, f"nbd://127.0.0.1:{server.sockets[0].getsockname()[1]}")
-            run = Run(Plan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect, None)
-            await run.execute()
-            await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
-            return run.load.history
+            system = BlockServer(Plan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect)
+            await record(system, system.scenario, run_paths)
+            await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+            return requests_of(run_paths)
 
-    return asyncio.run(record())
+    with tempfile.TemporaryDirectory() as directory:
+        return asyncio.run(recorded(RunPaths(Path(directory))))
 
 
 def broken(history: list[BlockRequest], claims: Collection[Guarantee]) -> set[str]:
@@ -51,7 +55,7 @@ def test_an_honest_server_that_loses_its_cache_is_not_accused(is_small: bool) ->
 
 
 def test_there_is_no_verdict_without_consent_or_without_a_device(tmp_path: Path) -> None:
-    command = ["block", f"--nbd=nbd://127.0.0.1:{free_ports(1)[0]}", f"--runs={tmp_path}", "--patience=0.1"]
+    command = ["block", f"--nbd=nbd://127.0.0.1:{free_ports(1)[0]}", f"--runs={tmp_path}", "--timeout=0.1"]
     for more, why in (([], "give --overwrite"), (["--overwrite"], "could not check: no progress")):
         ended = CliRunner().invoke(app, command + more)
         assert ended.exit_code == 2 and why in ended.output

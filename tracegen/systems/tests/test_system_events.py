@@ -6,9 +6,8 @@ from pathlib import Path
 import pytest
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.command import TOY
-from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, run_system
+from tracegen.systems.loading import TOY, load
+from tracegen.systems.tests.support import run_system
 
 EVENTS = r"""
 [[events]]
@@ -39,7 +38,7 @@ def test_a_correct_history_is_accepted_only_if_the_spec_allows_the_log(guard: st
     (tmp_path / "Toy.tla").write_text(SPEC.replace("GUARD", guard))
     (tmp_path / "toy.toml").write_text(MANIFEST)
     run_paths = RunPaths(tmp_path / "run")
-    verdict = run_system(load(str(tmp_path)), Settings(faults=["kill"], seconds=0, fault_s=0.3), run_paths)
+    verdict = run_system(load(str(tmp_path)), run_paths, faults=["kill"], fault_s=0.3)
     assert (verdict.status, verdict.check("trace").status, verdict.reasons) == (status, status, [])
     assert verdict.events > 1
     assert (guard in run_paths.html.read_text()) == (status == "refused")

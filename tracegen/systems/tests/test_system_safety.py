@@ -1,4 +1,4 @@
-"""`tracegen system` cleans up after a signal, keeps secrets out of its reports, and bounds what a node may send."""
+"""`tracegen run` cleans up after a signal, keeps secrets out of its reports, and bounds what a node may send."""
 
 import asyncio
 import os
@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.core.calling import call
 from tracegen.core.system import Address
 from tracegen.systems import templates
-from tracegen.systems.calling import call
-from tracegen.systems.command import TOY
+from tracegen.systems.loading import TOY
 from tracegen.systems.s3.tests.small_s3 import Response
 from tracegen.systems.s3.tests.small_s3_server import serving
 from tracegen.systems.tests.test_systems import IMPORTS, tracegen
@@ -48,7 +48,7 @@ class Wrapped(ToySystem):
     def command(self, node):
         return ["sh", "-c", '"$@" & echo $! > "$0"; wait', os.path.abspath("pid"), *super().command(node)]
 """)
-    command = [sys.executable, "-m", "tracegen", "system", "wrapped.py", "--fault-seconds", "0.1"]
+    command = [sys.executable, "-m", "tracegen", "run", "--system", "wrapped.py", "--fault-seconds", "0.1"]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=300)
     pid = int(Path("pid").read_text())
     if Path(f"/proc/{pid}/exe").exists():
@@ -86,9 +86,9 @@ class Leaky(ToySystem):
 """)
     secrets = ("--set", "db_password=hunter2", "--set", "url=db://me:hunter3@host")
     output = tracegen(
-        "system", "leaky.py", "--seconds", "0", "--fault-seconds", "0.1", "--clients", "1", *secrets
+        "run", "--system", "leaky.py", "--seconds", "0", "--fault-seconds", "0.1", "--clients", "1", *secrets
     ).output
-    assert "hunter" not in output + "".join(file.read_text() for file in Path("runs/systems").glob("*/*.*"))
+    assert "hunter" not in output + "".join(file.read_text() for file in Path("runs").glob("*/*.*"))
     assert "db://me:***@host" in output
 
 

@@ -11,12 +11,13 @@ import pytest
 
 from checker.history import read_history
 from checker.verdict import Verdict
+from tracegen.clients import generators as workloads
+from tracegen.clients import load
+from tracegen.clients.generators import GENERATORS
+from tracegen.core.control import Control
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Call, Client, Node, Refused, System
-from tracegen.systems import load, workloads
-from tracegen.systems.control import Control
-from tracegen.systems.run import Settings, run_system
-from tracegen.systems.workloads import WORKLOADS
+from tracegen.systems.tests.support import run_system
 
 pytestmark = pytest.mark.gate
 
@@ -27,7 +28,7 @@ class Store(System, Client):
     """A system that runs already, in memory: a list for each key. It refuses some calls, and loses some answers."""
 
     running_at = {"n1": "nowhere:1"}  # noqa: RUF012
-    workloads = tuple(WORKLOADS)
+    workloads = tuple(GENERATORS)
     faults = ("wait",)
 
     def __init__(self, workload: str, *, forgets: bool = False) -> None:
@@ -104,11 +105,10 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def judged(store: Store, run: Path, clients: int = 4) -> Verdict:
-    settings = Settings(workload=store.name, seconds=0, fault_s=0, rate_per_s=2000, clients=clients)
-    return run_system(store, settings, RunPaths(run))
+    return run_system(store, RunPaths(run), workload=store.name, fault_s=0, rate_per_s=2000, count=clients)
 
 
-@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("workload", GENERATORS)
 def test_a_correct_store_is_accepted(workload: str, tmp_path: Path) -> None:
     verdict = judged(Store(workload), tmp_path)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
@@ -116,7 +116,7 @@ def test_a_correct_store_is_accepted(workload: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("workload", GENERATORS)
 def test_a_forgetful_store_is_refused(workload: str, tmp_path: Path) -> None:
     assert judged(Store(workload, forgets=True), tmp_path, clients=1).status == "refused"
 

@@ -12,11 +12,10 @@ from typer.testing import CliRunner, Result
 
 from checker.history import read_history
 from tracegen.cli.main import app
-from tracegen.systems.command import TOY
+from tracegen.clients.generators import GENERATORS
+from tracegen.faults.registry import PRESETS
 from tracegen.systems.declared import Declaration
-from tracegen.systems.faults import KINDS
-from tracegen.systems.loading import load
-from tracegen.systems.workloads import WORKLOADS
+from tracegen.systems.loading import TOY, load
 
 pytestmark = pytest.mark.gate
 
@@ -36,7 +35,7 @@ def tracegen(*arguments: str) -> Result:
 
 
 def verdict_on(system: str, exit_code: int, *arguments: str) -> Any:
-    result = tracegen("system", system, "--seconds", "0", "--fault-seconds", "0.3", "--json", *arguments)
+    result = tracegen("run", "--system", system, "--seconds", "0", "--fault-seconds", "0.3", "--json", *arguments)
     assert result.exit_code == exit_code, result.output
     return json.loads(result.stdout)
 
@@ -47,7 +46,7 @@ def test_a_new_system_is_accepted_as_it_was_written(flags: tuple[str, ...]) -> N
     assert tracegen("new-system", "my-store").exit_code == 2, "it is there already"
     verdict = verdict_on("my-store", 0)
     run = Path(verdict["run"])
-    assert {each.name for each in read_history(run).faults if each.took_effect} == {"kill", "pause", "partition"}
+    assert {each.kind for each in read_history(run).faults if each.took_effect} == {"kill", "pause", "partition"}
     assert json.loads((run / "verdict.json").read_text()) == verdict
     assert len(read_history(run).operations) == sum(verdict["checks"][0]["outcomes"].values())
     assert "exit code -9" in (run / "report.html").read_text()
@@ -55,7 +54,6 @@ def test_a_new_system_is_accepted_as_it_was_written(flags: tuple[str, ...]) -> N
 
 def test_stale_reads_during_a_systems_own_fault_are_refused() -> None:
     Path("cut.py").write_text(f"""{IMPORTS}
-from tracegen.systems.workloads import Workload
 
 def step(session):
     key = str(session.unique())
@@ -74,7 +72,7 @@ def cut(control):
 written, read = [], []
 
 class Cut(ToySystem):
-    workloads, faults = [Workload("fresh", "register", step)], ["cut"]
+    workloads, faults = [Generator("fresh", "register", step)], ["cut"]
     def own_faults(self): return {{"cut": cut}}
 """)
     verdict = verdict_on("cut.py", 1, "--set", "reads=cached")
@@ -100,7 +98,7 @@ class Sloppy(ToySystem):
     def client(self, node): return SloppyClient(node.address)
 """)
     arguments = ("--clients", "1", "--faults", "pause", "--seconds", "0", "--fault-seconds", "0.1")
-    summary = tracegen("system", "sloppy.py", *arguments).stdout
+    summary = tracegen("run", "--system", "sloppy.py", *arguments).stdout
     for line in ("3  unknown: KeyError: 'k2' (sloppy.py:", "1  refused: HTTP 503", "1  refused: HTTP 507"):
         assert line in summary
 
@@ -119,7 +117,7 @@ class Once(ToySystem):
         return ["sh", "-c", "echo corrupt; exit 3"] if node.log.exists() else super().command(node)
 """)
     reason = verdict_on("once.py", 2, "--faults", "kill")["reasons"][0]
-    assert "after kill" in reason and "exit code 3" in reason and "corrupt" in reason
+    assert "kill-1 could not be healed" in reason and "exit code 3" in reason and "corrupt" in reason
 
 
 def test_a_node_that_crashes_is_reported_and_restarted() -> None:
@@ -172,10 +170,10 @@ def test_an_installed_package_offers_systems_by_entry_points(tmp_path: Path, mon
 )
 def test_a_mistake_in_a_plugin_is_explained(file: str, content: str, message: str) -> None:
     Path(file).write_text(content)
-    result = tracegen("system", file)
+    result = tracegen("run", "--system", file)
     assert result.exit_code == 2 and message in result.output, result.output
 
 
 def test_the_manual_names_every_fault_workload_and_key() -> None:
     manual = (ROOT / "docs/verify/systems.md").read_text()
-    assert [name for name in (*KINDS, *WORKLOADS, *Declaration.__struct_fields__) if f"`{name}`" not in manual] == []
+    assert [name for name in (*PRESETS, *GENERATORS, *Declaration.__struct_fields__) if f"`{name}`" not in manual] == []

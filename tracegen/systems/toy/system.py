@@ -1,7 +1,7 @@
 """A plug-in for the toy store in server.py. Change `command` and `invoke` until they fit your system.
 
-    tracegen system toy                       # accepted
-    tracegen system toy --set reads=cached    # refused: the toy then serves stale reads
+    tracegen run --system toy                       # accepted
+    tracegen run --system toy --set reads=cached    # refused: the toy then serves stale reads
 
 docs/verify/systems.md has the rest: containers, configuration files, traces, and faults and workloads of your own.
 """
@@ -21,7 +21,7 @@ class ToySystem(System):
     ports = ("client",)
     # What `invoke` can do. Others are cas-register, counter, set, queue, lock, append, bank and watch.
     workloads = ("register",)
-    # What the system claims to bear. `tracegen system --help` lists all faults.
+    # What the system claims to bear. `tracegen run --help` lists all faults.
     faults = ("kill", "pause", "partition")
     # Defaults for --set NAME=VALUE.
     options = {"reads": "forwarded"}

@@ -14,12 +14,10 @@ import msgspec
 
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.backends.archive.interface import ArchiveBehind
-from tracegen.backends.archive.shape import KEY_PREFIX
-from tracegen.core.cluster import Connection, Response
+from tracegen.core.cluster import ArchiveBehind, Connection, Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
+from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.workload.client import Shared
 
 SETTLED_S: Final = 60.0
@@ -53,7 +51,7 @@ class _NoResponse(Exception):
     """A node does not answer although there is no fault."""
 
 
-async def audit(shared: Shared, scenario: Scenario, operations: Sequence[ObjectOperation]) -> list[str]:
+async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[ObjectOperation]) -> list[str]:
     """One line for each problem in the archive. Call it once all faults are healed and clients have stopped writing."""
     archive = shared.cluster.archive
     if archive is None:
@@ -71,7 +69,9 @@ async def audit(shared: Shared, scenario: Scenario, operations: Sequence[ObjectO
     return problems
 
 
-async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario, tagged: Collection[str]) -> list[str]:
+async def _settle(
+    shared: Shared, archive: ArchiveBehind, scenario: AmberioScenario, tagged: Collection[str]
+) -> list[str]:
     """Wait until everything is shipped and the archive matches. Returns what is still wrong at the deadline.
 
     The archive may differ for a while after the nodes report that everything is shipped: a late write may have put an

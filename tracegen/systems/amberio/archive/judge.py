@@ -12,8 +12,8 @@ from typing import Final
 
 from checker.history.amberio.archive import ArchiveEvent, ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.backends.archive.interface import Change, Held
-from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.core.cluster import Change, Held
+from tracegen.systems.amberio.scenario import ArchiveShape
 
 AT_ONCE_US: Final = 10
 """Times this close may be equal: the history has whole microseconds."""

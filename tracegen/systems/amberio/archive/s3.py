@@ -1,31 +1,35 @@
 """The archive for runs of real nodes: one S3 server that outlives them, and a proxy in front of it for each node.
 
-The backend decides where the server runs: in a process beside the nodes (`S3Process`), or in its own container.
+The backend decides where the server runs: in a process beside the nodes, or in its own container.
 """
 
 import asyncio
 import hashlib
+import signal
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple
 from urllib.parse import quote
 from xml.etree import ElementTree
 
 import msgspec
 
-from tracegen.backends.archive.interface import Change, Existing, Held, Way
-from tracegen.backends.archive.proxy import ArchiveProxy
-from tracegen.backends.connection import HttpConnection
+from checker.resources import package_directory
+from tracegen.backends.archive_proxy import ArchiveProxy
+from tracegen.backends.cluster import NodeRunner
+from tracegen.backends.docker.cluster import DockerCluster
+from tracegen.backends.process import ProcessTree
 from tracegen.backends.proxy import HOST
-from tracegen.backends.spawning import spawn
-from tracegen.core.cluster import Crossing, Response
+from tracegen.backends.spawning import free_ports
+from tracegen.clients.http import HttpConnection
+from tracegen.core.cluster import Change, Crossing, Existing, Held, Response, Way
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 from tracegen.systems.amberio.archive.metadata import GENERATION
 
 BUCKET: Final = "archive"
-SERVER: Final = (sys.executable, "-m", "tracegen.systems.amberio.archive.s3_server")
+SERVER: Final = "tracegen.systems.amberio.archive.s3_server"
 READY_S: Final = 120.0
 POLL_S: Final = 0.02
 READ_S: Final = 30.0
@@ -37,43 +41,26 @@ _XML: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 Address = tuple[str, int]
 
 
-class S3Server(Protocol):
-    """Where the archive's server runs."""
+class S3Server(NamedTuple):
+    """How the archive's server is run, and the local IP address at which nodes reach its proxies."""
 
-    async def start(self, changes: Path) -> Address:
-        """Start it with an empty bucket. It logs each change to the file `changes`. Returns its address."""
-        ...
-
-    def ended(self) -> str | None:
-        """How it ended, or None while it runs."""
-        ...
-
-    async def stop(self) -> None:
-        """Stop it. All its objects are lost."""
+    runner: NodeRunner
+    address: Address
+    python: str = sys.executable
+    environment: Mapping[str, str] = {}
+    proxies_at: str = HOST
 
 
-class S3Process:
-    """See `S3Server`: a process on this machine."""
+def process_server(log: Path) -> S3Server:
+    """A server on this machine."""
+    return S3Server(ProcessTree(log), (HOST, free_ports(1)[0]))
 
-    def __init__(self, log: Path, port: int) -> None:
-        self._log = log
-        self._port = port
-        self._process: asyncio.subprocess.Process | None = None
 
-    async def start(self, changes: Path) -> Address:
-        command = [*SERVER, HOST, str(self._port), BUCKET, str(changes)]
-        with self._log.open("ab") as log:
-            self._process = await spawn(command, log)
-        return HOST, self._port
-
-    def ended(self) -> str | None:
-        code = None if self._process is None else self._process.returncode
-        return None if code is None else f"exit code {code}"
-
-    async def stop(self) -> None:
-        if self._process is not None and self._process.returncode is None:
-            self._process.kill()
-            await self._process.wait()
+def container_server(cluster: DockerCluster, image: str, changes: Path) -> S3Server:
+    """A server in a container of this image, which has moto."""
+    binds = [f"{package_directory('tracegen')}:/harness/tracegen:ro", f"{changes}:{changes}"]
+    environment = {"PYTHONPATH": "/harness:/opt/rig/packages:/opt/amberio/packages"}
+    return S3Server(*cluster.archive_container(image, binds), "python3", environment, cluster.gateway)
 
 
 async def request(address: Address, target: str, deadline_s: float, put: Existing | None = None) -> Response:
@@ -97,31 +84,33 @@ class S3Behind:
         self._server = server
         self._log = log
         self._changes = changes
-        self._address: Address = ("", 0)
+        self._address = server.address
         self._ways = {node: Way() for node in nodes}
         self._lifetime_s = request_lifetime_s
         self._proxies: dict[str, ArchiveProxy] = {}
 
-    async def start(self, existing: Sequence[Existing] = (), proxies_at: str = HOST) -> None:
-        """Start the server with these objects, and the proxies on this local address.
+    async def start(self, existing: Sequence[Existing] = ()) -> None:
+        """Start the server with these objects, and the proxies.
 
         Raises HarnessError with the server's output.
         """
         self._changes.write_bytes(b"")
-        self._address = await self._server.start(self._changes)
-        await self._until_ready(self._server.ended)
+        command = [self._server.python, "-m", SERVER, *map(str, self._address), BUCKET, str(self._changes)]
+        await self._server.runner.start(command, self._server.environment)
+        await self._until_ready()
         for each in existing:
             await self._ask(f"/{BUCKET}/{quote(each.key)}", each)
         self._changes.write_bytes(b"")
         for node, way in self._ways.items():
             proxy = self._proxies[node] = ArchiveProxy(node, self._address, way, self._lifetime_s, node)
-            await proxy.open(proxies_at)
+            await proxy.open(self._server.proxies_at)
 
     async def stop(self) -> None:
         """Stop the proxies and the server. All objects are lost."""
         for proxy in self._proxies.values():
             await proxy.close()
-        await self._server.stop()
+        if self._server.runner.state() != "gone":
+            await self._server.runner.end(signal.SIGKILL, READ_S)
 
     def place(self, node: str) -> dict[str, object]:
         """The archive's address and credentials, as the section `archive` of a node's configuration has them."""
@@ -164,11 +153,11 @@ class S3Behind:
         held: dict[str, Held] = {}
         after = ""
         while True:
-            page = await self._get(f"/{BUCKET}?list-type=2&max-keys=1000&start-after={quote(after, safe='')}")
+            page = await self._ask(f"/{BUCKET}?list-type=2&max-keys=1000&start-after={quote(after, safe='')}")
             document = ElementTree.fromstring(page.body)
             keys = [entry.findtext(f"{_XML}Key", "") for entry in document.iter(f"{_XML}Contents")]
             for key in keys:
-                held[key] = _held(await self._get(f"/{BUCKET}/{quote(key)}"))
+                held[key] = _held(await self._ask(f"/{BUCKET}/{quote(key)}"))
             if document.findtext(f"{_XML}IsTruncated") != "true" or not keys:
                 return held
             after = keys[-1]
@@ -176,9 +165,6 @@ class S3Behind:
     def changes(self) -> Sequence[Change]:
         content = self._changes.read_bytes()
         return msgspec.json.Decoder(Change).decode_lines(content[: content.rfind(b"\n") + 1])
-
-    async def _get(self, target: str) -> Response:
-        return await self._ask(target)
 
     async def _ask(self, target: str, put: Existing | None = None) -> Response:
         try:
@@ -191,15 +177,15 @@ class S3Behind:
             raise HarnessError(f"the archive answers {response.status} to {method} {target}: {reason}")
         return response
 
-    async def _until_ready(self, ended: Callable[[], str | None]) -> None:
+    async def _until_ready(self) -> None:
         clock = asyncio.get_running_loop().time
         end_s = clock() + READY_S
         while clock() < end_s:
-            how = ended()
-            if how is not None:
-                raise HarnessError(f"the archive's server ended with {how}{self._last_lines()}")
+            if self._server.runner.state() == "gone":
+                code = self._server.runner.exit_code()
+                raise HarnessError(f"the archive's server ended with exit code {code}{self._last_lines()}")
             try:
-                await self._get(f"/{BUCKET}?list-type=2&max-keys=1")
+                await self._ask(f"/{BUCKET}?list-type=2&max-keys=1")
             except HarnessError:
                 await asyncio.sleep(POLL_S)
             else:

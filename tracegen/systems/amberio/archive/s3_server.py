@@ -20,7 +20,7 @@ from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoReque
 from moto.s3.models import s3_backends
 from werkzeug.serving import make_server
 
-from tracegen.backends.archive.interface import Change
+from tracegen.core.cluster import Change
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 
 _VARIABLE: Final = "HTTP_X_AMZ_META_{}"

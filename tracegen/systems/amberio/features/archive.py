@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from impl.model import INLINE_BODY_BYTES_MAX
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX
+from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload, xml
+from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS

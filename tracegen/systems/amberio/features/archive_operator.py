@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX, ModeRule
-from tracegen.core.cluster import Response
+from tracegen.core.cluster import Existing, Response
 from tracegen.systems.amberio.features.workload import FeatureWorkload, xml
+from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS

@@ -3,15 +3,15 @@
 import asyncio
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from itertools import count
 from typing import ClassVar, Final
 
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import ModeRule
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.workload import Workload
+from tracegen.systems.amberio.scenario import ModeRule
 
 CLIENTS: Final = 3
 DEADLINE_S: Final = 0.4
@@ -24,7 +24,7 @@ DAY_S: Final = 0.4
 NO_RESPONSE: Final = Response(503, {}, b"")
 
 
-class FeatureWorkload(ABC):
+class FeatureWorkload(Workload, ABC):
     """`now_ms` is the true time. Stories add to `wrong` what must never happen."""
 
     archive_rules: ClassVar[tuple[ModeRule, ...]] = ()
@@ -39,10 +39,6 @@ class FeatureWorkload(ABC):
         self._clients: list[asyncio.Task[None]] = []
         self._is_over = False
 
-    def existing(self) -> Sequence[Existing]:
-        """What the archive holds from before the cluster."""
-        return ()
-
     @abstractmethod
     async def prepare(self) -> None:
         """Create the buckets."""
@@ -55,12 +51,12 @@ class FeatureWorkload(ABC):
     async def outstanding(self) -> list[str]:
         """What must be done in the end, and is not yet."""
 
-    async def begin(self) -> None:
+    async def set_up(self) -> None:
         """Start the clients, before any fault."""
         await self.prepare()
         self._clients = [asyncio.create_task(self._client()) for _ in range(CLIENTS)]
 
-    async def end(self) -> list[str]:
+    async def stop(self) -> list[str]:
         """Stop them, once all faults are healed. Returns one line for each finding."""
         self._is_over = True
         await asyncio.gather(*self._clients)

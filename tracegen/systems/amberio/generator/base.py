@@ -14,11 +14,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
-from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.inject import MID_WRITE_TIMEOUT_S
+from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES
 from tracegen.systems.amberio.operations import NATIVE, S3
+from tracegen.systems.amberio.scenario import (
+    NO_ARCHIVE,
+    AmberioScenario,
+    ArchiveShape,
+    ClusterShape,
+    LoadShape,
+    ModeRule,
+    SizeRange,
+)
 
 OPERATIONS: Final = 200
 """The approximate number of client operations in a run."""
@@ -71,7 +79,7 @@ OF_BODIES: Final = ("kill", "power_cut", "bit_rot", "disk_full", "drop", "flap")
 OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "half_open")
 
 
-def draw(seed: int) -> Scenario:
+def draw(seed: int) -> AmberioScenario:
     """The scenario of a seed."""
     rng = random.Random(f"{seed}/swarm")
     healing = random.Random(f"{seed}/healing")
@@ -105,7 +113,7 @@ def draw(seed: int) -> Scenario:
         )
     name = f"swarm-{seed}"
     archive, of_archive = draw_archive(random.Random(f"{seed}/swarm/archive"), shape, f"{name}/", duration_s)
-    scenario = Scenario(
+    scenario = AmberioScenario(
         name=name,
         says=f"What seed {seed} draws.",
         group="swarm",
@@ -128,7 +136,7 @@ def _shape(rng: random.Random) -> ClusterShape:
     return ClusterShape(nodes, factor, needed)
 
 
-def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> Workload:
+def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> LoadShape:
     per_node = rng.randint(1, max(1, 8 // shape.nodes))
     clients = per_node * shape.nodes
     # with many keys, faults often hit a key that is still unused
@@ -140,7 +148,7 @@ def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> Wor
     }
     if rng.random() < 0.15:
         del kinds["get"]
-    return Workload(
+    return LoadShape(
         clients_per_node=per_node,
         loop=loop,
         rate_per_s=round(OPERATIONS / duration_s, 1),
@@ -156,7 +164,7 @@ def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> Wor
     )
 
 
-def _in_s3(rng: random.Random, workload: Workload, shape: ClusterShape, duration_s: float) -> Workload:
+def _in_s3(rng: random.Random, workload: LoadShape, shape: ClusterShape, duration_s: float) -> LoadShape:
     """The same load for clients that use S3, with its own kinds, and fewer operations, as each is more work."""
     (versioning,) = rng.choices(tuple(VERSIONING), tuple(VERSIONING.values()))
     kinds = {"put": 10.0, "get": 8.0} | {kind: round(rng.uniform(0.5, 6.0), 1) for kind in S3 if rng.random() < 0.5}
@@ -398,7 +406,7 @@ SUSPENDED_SHARE: Final = 0.5
 """The share of these runs with versions in which versioning is suspended: versions of their own are not evicted."""
 
 
-def with_rare_load(seed: int, load: Workload) -> Workload:
+def with_rare_load(seed: int, load: LoadShape) -> LoadShape:
     """The same load, perhaps with repeated bodies, uploads of several parts, or late retries."""
     rng = random.Random(f"{seed}/swarm/rare")
     parts_max = rng.choice(PARTS_MAX)
@@ -412,7 +420,7 @@ def with_rare_load(seed: int, load: Workload) -> Workload:
     return load
 
 
-def with_rare_shape(seed: int, shape: ClusterShape, load: Workload) -> ClusterShape:
+def with_rare_shape(seed: int, shape: ClusterShape, load: LoadShape) -> ClusterShape:
     """The same cluster, perhaps with small limits, or parts that are shared, or collected as soon as written."""
     rng = random.Random(f"{seed}/swarm/rare shape")
     if load.repeat_share and rng.random() < 0.5:
@@ -440,7 +448,7 @@ def with_rare_faults(seed: int, shape: ClusterShape, faults: Sequence[FaultSpec]
     return tuple(rare[fault.nemesis](fault) if fault.nemesis in rare else fault for fault in faults)
 
 
-def with_long_archive(seed: int, scenario: Scenario) -> Scenario:
+def with_long_archive(seed: int, scenario: AmberioScenario) -> AmberioScenario:
     """The same scenario. With an archive, it may become longer, with few writes per key, late ones, and full disks.
 
     It costs no more, as it has fewer operations, and nodes look for parts to collect as seldom as in any run.

@@ -6,11 +6,12 @@ from functools import cache
 from itertools import count
 from typing import Final
 
-from tracegen.core import scenario as scenarios
-from tracegen.core.fault_spec import LOSES_COPIES, FaultSpec
-from tracegen.core.scenario import SCENARIOS, ClusterShape, Scenario, SizeRange, load
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.registry import LOSES_COPIES
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
 from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw
+from tracegen.systems.amberio.scenario import SCENARIOS, AmberioScenario, ClusterShape, SizeRange, load
 
 # -- changes of membership
 # A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is
@@ -33,19 +34,19 @@ FACTOR_MAX: Final = 5
 STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pause")
 
 
-def membership(seed: int) -> Scenario:
+def membership(seed: int) -> AmberioScenario:
     """A random scenario with changes of membership."""
     return with_changes(seed, draw(seed))
 
 
-def with_changes(seed: int, scenario: Scenario) -> Scenario:
+def with_changes(seed: int, scenario: AmberioScenario) -> AmberioScenario:
     """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
     rng = random.Random(f"{seed}/swarm/changes")
     nodes = LARGE if rng.random() < LARGE_SHARE else scenario.cluster.nodes + rng.randint(1, 2)
     return _with_operators(rng, scenario, nodes, LONGER_S)
 
 
-def brief(seed: int) -> Scenario:
+def brief(seed: int) -> AmberioScenario:
     """A short scenario on three nodes at most and a spare one, without an archive.
 
     It costs about half as much, and a larger share of its operations and faults meet a move.
@@ -56,11 +57,11 @@ def brief(seed: int) -> Scenario:
     return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
 
 
-def _is_small(scenario: Scenario) -> bool:
+def _is_small(scenario: AmberioScenario) -> bool:
     return scenario.cluster.nodes <= 3 and scenario.duration_s <= BRIEF_S and not scenario.archive.is_there
 
 
-def _with_operators(rng: random.Random, scenario: Scenario, nodes: int, longer_s: float) -> Scenario:
+def _with_operators(rng: random.Random, scenario: AmberioScenario, nodes: int, longer_s: float) -> AmberioScenario:
     before, load = scenario.cluster, scenario.workload
     shape = replace(before, nodes=nodes, spares=nodes - before.nodes, slots=before.slots or rng.choice(SLOTS))
     if nodes == LARGE and shape.parts_grace_s:
@@ -132,12 +133,12 @@ CHANGES_SHARE: Final = 0.25
 CONVERTS_SHARE: Final = 0.3
 
 
-def erasure(seed: int) -> Scenario:
+def erasure(seed: int) -> AmberioScenario:
     """A random scenario with an erasure code."""
     return with_a_code(seed, draw(seed))
 
 
-def with_a_code(seed: int, scenario: Scenario) -> Scenario:
+def with_a_code(seed: int, scenario: AmberioScenario) -> AmberioScenario:
     """The same scenario on enough nodes for a code, with healing and without eviction."""
     rng, before, load = random.Random(f"{seed}/swarm/codes"), scenario.cluster, scenario.workload
     (code,) = rng.choices(list(CODES), list(CODES.values()))
@@ -181,7 +182,7 @@ PERIODS_S: Final = (0.3, 1.0, 3.0)
 LONGEST_MS: Final = (100.0, 500.0, 1500.0)
 
 
-def glitches(seed: int) -> Scenario:
+def glitches(seed: int) -> AmberioScenario:
     """A quarter of these change their membership, and a quarter have an erasure code."""
     rng, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
     if extend := rng.choice((None, None, with_changes, with_a_code)):
@@ -196,7 +197,7 @@ def glitches(seed: int) -> Scenario:
 # -- written scenarios, for which the seed decides only limits, timing and what clients do
 
 
-def hanging(seed: int) -> Scenario:
+def hanging(seed: int) -> AmberioScenario:
     """The scenario minority-hangs for this seed, shorter and with smaller bodies, as simulated time is exact."""
     usual = scenarios.find("minority-hangs")
     load = replace(usual.workload, sizes=usual.workload.sizes[:2], wait_max_s=1.0)
@@ -210,7 +211,7 @@ HANGING_EVERY: Final = 20
 
 
 @cache
-def corners() -> tuple[Scenario, ...]:
+def corners() -> tuple[AmberioScenario, ...]:
     """The scenarios of the group, by name."""
     return tuple(
         each
@@ -219,12 +220,12 @@ def corners() -> tuple[Scenario, ...]:
     )
 
 
-def corner(seed: int) -> Scenario:
+def corner(seed: int) -> AmberioScenario:
     """A corner needs several settings and faults to coincide, which independent draws bring about too seldom."""
     return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
 
 
-def rotation(seed: int) -> Scenario:
+def rotation(seed: int) -> AmberioScenario:
     """Mostly random scenarios, with a share of the written ones, so that any range of seeds has all three kinds."""
     if seed % CORNER_EVERY == 0:
         return corner(seed)

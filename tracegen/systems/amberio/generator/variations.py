@@ -10,26 +10,27 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, FaultSpec
-from tracegen.core.scenario import ClusterShape, Scenario
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.registry import ARCHIVE_NEMESES
 from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, draw_archive_fault, draw_fault, may_both_be
 from tracegen.systems.amberio.operations import KINDS_OF
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
 
 TRIES: Final = 12
 FAULTS_MAX: Final = 6
 KEYS_MAX: Final = 40
 KINDS_BOOSTED: Final = 3
 
-Variation = Callable[[random.Random, Scenario, Scenario], Scenario]
+Variation = Callable[[random.Random, AmberioScenario, AmberioScenario], AmberioScenario]
 """Makes a variation of the first scenario, which may take elements from the second."""
 
 
-def same_again(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def same_again(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Change only the run's seed, and so its latencies and interleavings."""
     return scenario
 
 
-def more_of_a_fault(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def more_of_a_fault(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Add a fault, of a kind that the scenario has or of any other."""
     able = _able(scenario)
     kinds = [fault.nemesis for fault in scenario.faults if fault.nemesis in able] if rng.random() < 0.6 else able
@@ -38,7 +39,7 @@ def more_of_a_fault(rng: random.Random, scenario: Scenario, other: Scenario) -> 
     return _with_fault(rng, scenario, rng.choice(kinds or able))
 
 
-def other_faults(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def other_faults(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Draw all faults again, of kinds that the other scenario has."""
     able = _able(scenario)
     kinds = [fault.nemesis for fault in other.faults if fault.nemesis in able] or able
@@ -48,7 +49,7 @@ def other_faults(rng: random.Random, scenario: Scenario, other: Scenario) -> Sce
     return varied
 
 
-def other_replicas(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def other_replicas(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Change the quorums, or take the other scenario's cluster."""
     if rng.random() < 0.5:
         return _on(scenario, other.cluster)
@@ -56,20 +57,20 @@ def other_replicas(rng: random.Random, scenario: Scenario, other: Scenario) -> S
     return _on(scenario, ClusterShape(nodes, factor, rng.randint(factor // 2 + 1, factor)))
 
 
-def more_keys(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def more_keys(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """With many keys, the first steps of a register happen often."""
     load = scenario.workload
     keys = min(KEYS_MAX, load.keys * rng.randint(2, 6))
     return _loaded(scenario, keys=keys, hot_share=round(load.hot_share * rng.random(), 2))
 
 
-def fewer_keys(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def fewer_keys(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """With few keys, requested at every node, coordinators compete more often."""
     keys = max(1, scenario.workload.keys // 3)
     return _loaded(scenario, keys=keys, hot_keys=min(scenario.workload.hot_keys, keys), roam=1.0)
 
 
-def more_of_some_kinds(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def more_of_some_kinds(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Increase the share of a few kinds of operations, which may be new to the scenario."""
     mix = dict(scenario.workload.mix)
     for kind in rng.sample(KINDS_OF[scenario.workload.api], KINDS_BOOSTED):
@@ -77,20 +78,20 @@ def more_of_some_kinds(rng: random.Random, scenario: Scenario, other: Scenario) 
     return _loaded(scenario, mix=mix)
 
 
-def only_some_kinds(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def only_some_kinds(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Keep only a few kinds of operations."""
     able = KINDS_OF[scenario.workload.api]
     kinds = {"put", *rng.sample(able, rng.randint(1, 5))}
     return _loaded(scenario, mix={kind: round(rng.uniform(1.0, 6.0), 1) for kind in able if kind in kinds})
 
 
-def load_of_the_other(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def load_of_the_other(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Keep the cluster and faults, and take the other scenario's operations."""
     load = other.workload
     return _loaded(scenario, api=load.api, versioning=load.versioning, encryption=load.encryption, mix=load.mix)
 
 
-def other_pace(rng: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
+def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Change the clients' patience: time-outs, retries, and how often they switch nodes."""
     return _loaded(
         scenario,
@@ -115,11 +116,11 @@ VARIATIONS: Final[tuple[Variation, ...]] = (
 )
 
 
-def _loaded(scenario: Scenario, **changed: object) -> Scenario:
+def _loaded(scenario: AmberioScenario, **changed: object) -> AmberioScenario:
     return replace(scenario, workload=replace(scenario.workload, **changed))  # type: ignore[arg-type]
 
 
-def _able(scenario: Scenario) -> list[str]:
+def _able(scenario: AmberioScenario) -> list[str]:
     """The kinds of faults that this cluster can have and survive (see `tracegen/systems/amberio/generator/base.py`)."""
     has_parts = any(size.max_bytes > 65_536 for size in scenario.workload.sizes)
     able = [*OF_NODES, *(OF_LINKS if scenario.cluster.nodes > 1 else ())]
@@ -127,7 +128,7 @@ def _able(scenario: Scenario) -> list[str]:
     return able if has_parts and scenario.cluster.factor >= 3 else [kind for kind in able if kind != "bit_rot"]
 
 
-def _with_fault(rng: random.Random, scenario: Scenario, nemesis: str) -> Scenario:
+def _with_fault(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> AmberioScenario:
     for _ in range(TRIES):
         fault = _draw(rng, scenario, nemesis)
         if all(may_both_be(fault, known) for known in scenario.faults):
@@ -135,13 +136,13 @@ def _with_fault(rng: random.Random, scenario: Scenario, nemesis: str) -> Scenari
     return scenario
 
 
-def _draw(rng: random.Random, scenario: Scenario, nemesis: str) -> FaultSpec:
+def _draw(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> FaultSpec:
     if nemesis in ARCHIVE_NEMESES:
         return draw_archive_fault(rng, scenario.cluster, scenario.archive, nemesis, scenario.duration_s)
     return draw_fault(rng, scenario.cluster, nemesis, scenario.duration_s)
 
 
-def _on(scenario: Scenario, cluster: ClusterShape) -> Scenario:
+def _on(scenario: AmberioScenario, cluster: ClusterShape) -> AmberioScenario:
     """Move the scenario to another cluster, with those of its faults that fit it."""
     clients = scenario.cluster.nodes * scenario.workload.clients_per_node
     varied = _loaded(scenario, clients_per_node=max(1, clients // cluster.nodes))

@@ -16,10 +16,9 @@ from typing import Final, Literal
 
 from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
 from impl.archive.s3 import S3Bucket
-from tracegen.backends.archive.interface import Change, Existing, Held, Outage, Way
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.cluster import Crossing
+from tracegen.core.cluster import Change, Crossing, Existing, Held, Outage, Way
 from tracegen.systems.amberio.sim.boto import Fields, Request, SimClient
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket, generation_of, sha256_of
@@ -58,7 +57,7 @@ class Faults:
 
 
 class SimBucket:
-    """The bucket and its faults; see `tracegen.backends.archive.interface.ArchiveBehind`.
+    """The bucket and its faults; see `tracegen.core.cluster.ArchiveBehind`.
 
     Requests that were sent more than `request_lifetime_s` ago are refused. `late` counts the requests that are held
     back now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3

@@ -21,15 +21,13 @@ from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
 from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork, Way
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.core.cluster import Crossing, NodeState
+from tracegen.core.cluster import Crossing, Existing, NodeState
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.features.table import DRILLS, SimDeliveryClient
+from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
@@ -180,13 +178,13 @@ class SimCluster:
             )
             for name in self._names
         }
-        self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
+        self.feature = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
-            if self._drill:
-                node.delivery_client = SimDeliveryClient(self._drill, f"{seed}/{node.name}")
+            if self.feature:
+                node.delivery_client = SimDeliveryClient(self.feature, f"{seed}/{node.name}")
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
         self._rest = Quiescence(tuple(self._nodes.values()), shape, archive)
@@ -297,19 +295,13 @@ class SimCluster:
 
     async def start(self, existing: Sequence[Existing] = ()) -> None:
         if self._bucket is not None:
-            self._bucket.hold([*existing, *(self._drill.existing() if self._drill else ())])
+            self._bucket.hold(existing)
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
         self._keep_watch()
-        if self._drill is not None:
-            await self._drill.begin()
-
-    async def end_drill(self) -> list[str]:
-        """See `run.Inspected`."""
-        return await self._drill.end() if self._drill is not None else []
 
     async def unrepaired(self) -> list[str]:
-        """See `run.Inspected`. From now on, clients are prompt."""
+        """See `suite.Inspected`. From now on, clients are prompt."""
         self.pace = None
         return await self._rest.repaired()
 

@@ -10,7 +10,7 @@ import msgspec
 
 from impl.storage.engine import Engine
 from impl.storage.sqlite.engine import Sqlite
-from tracegen.backends.docker.agent import ROWS_MAX
+from tracegen.backends.agent import ROWS_MAX
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
 from impl.model import PART_BYTES
-from tracegen.backends.archive.interface import Change
+from tracegen.core.cluster import Change
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 

@@ -37,8 +37,8 @@ from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
 from tracegen.core.errors import HarnessError, HitByAnotherFault
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.operators import AGAIN_S, Operators, Request, Topic
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.audits.membership import (
     audit_ledger,
     audit_totals,
@@ -69,7 +69,7 @@ class SimOperators(Operators):
         self._first: Membership
         self._audited = -1
 
-    async def run(self, step: str) -> None:
+    async def run_step(self, step: str) -> None:
         match step.split():
             case ["emptied", node]:
                 if held := sum(node in group.nodes for group in self._latest().groups):
@@ -99,7 +99,7 @@ class SimOperators(Operators):
             case ["find", "copies"]:
                 self.problems += await missing_copies(self._nodes, self._latest().groups)
             case _:
-                await super().run(step)
+                await super().run_step(step)
 
     def audit(self, membership: Membership) -> Iterator[str]:
         """What is wrong with a membership that a node is in, unless its epoch has been looked at."""
@@ -109,8 +109,8 @@ class SimOperators(Operators):
             self._audited = membership.epoch
             yield from (f"epoch {membership.epoch}: {line}" for line in islice(misplaced(self._first, membership), 1))
 
-    async def end(self) -> list[str]:
-        found = await super().end()
+    async def stop(self) -> list[str]:
+        found = await super().stop()
         late, self.late = self.late, []  # a finding here, not an excuse
         return found or late
 
@@ -163,8 +163,8 @@ class SimOperators(Operators):
         plan = await self._at_a_member(lambda moves: moves.changes.change(replace(asked, dry_run=True)))
         if self._latest() != before:
             self.problems.append(f"a dry run of `{change}` has changed the membership")
-        await self.run(change)
-        await self.run("settle")
+        await self.run_step(change)
+        await self.run_step("settle")
         self.problems += false_promises(plan, before, self._latest(), size_bytes)
 
     async def _audit_ledger(self) -> list[str]:

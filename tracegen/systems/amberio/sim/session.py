@@ -6,18 +6,25 @@ without a running event loop.
 
 import gc
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Final
 
+from checker.progress import Notify
+from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import execute
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import limits_of
+from tracegen.systems.amberio.suite import workloads_of
+from tracegen.systems.amberio.system import Amberio
 
 NAME: Final = "sim"
 TIMEOUT_S: Final = 300.0
@@ -25,7 +32,7 @@ TIMEOUT_S: Final = 300.0
 
 
 def simulate(
-    scenario: Scenario,
+    scenario: AmberioScenario,
     seed: int,
     run_paths: RunPaths,
     *,
@@ -45,25 +52,23 @@ def simulate(
     with limits_of(scenario, seed), simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
         cluster = SimCluster(scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive)
         sim.at_exit(cluster.close)
+        system, scenario = Amberio.with_mutants(mutants), replace(scenario, seed=seed)
+        workloads = partial(workloads_of, scenario, mutants, inspected=cluster, must_live=must_live)
+        clock = RunClock(sim.loop.time, EPOCH_MS)
         return sim.run(
-            execute(
-                scenario,
-                seed,
-                cluster,
-                run_paths,
-                backend=NAME,
-                mutants=mutants,
-                notify=notify,
-                clock=RunClock(sim.loop.time, EPOCH_MS),
-                inspected=cluster if must_live else None,
-                operators=cluster.operators,
-                flush_traces=cluster.flush_traces,
-            )
+            execute(system, scenario, cluster, workloads, run_paths, backend=NAME, notify=notify, clock=clock)
         )
 
 
+def simulate_system(system: Amberio, scenario: Scenario, run_paths: RunPaths, notify: Notify) -> RunReport:
+    """The plug-in's `System.simulator`."""
+    if not isinstance(scenario, AmberioScenario):
+        raise HarnessError("the black-box clients need real nodes; name a scenario, or use another --backend")
+    return simulate(scenario, scenario.seed, run_paths, mutants=system.mutants, notify=notify)
+
+
 def _simulate_there(
-    scenario: Scenario, seed: int, run_paths: RunPaths, mutants: tuple[str, ...], must_live: bool
+    scenario: AmberioScenario, seed: int, run_paths: RunPaths, mutants: tuple[str, ...], must_live: bool
 ) -> RunReport:
     try:
         return simulate(scenario, seed, run_paths, mutants=mutants, must_live=must_live)

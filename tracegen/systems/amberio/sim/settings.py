@@ -26,14 +26,13 @@ from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, LogSettings, ScanSettings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
-from tracegen.backends.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.core.errors import HarnessError
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.features import table as rules
 from tracegen.systems.amberio.features.log_tier import SETTINGS as LOG_SETTINGS
 from tracegen.systems.amberio.features.roles import GUEST_KEY
 from tracegen.systems.amberio.node_config import KEY
+from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 

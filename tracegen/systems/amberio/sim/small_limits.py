@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
 from impl.storage import queries
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.scenario import AmberioScenario
 
 SMALL_SHARE: Final = 0.6
 """Each limit is small in this share of the runs with small limits: one that is always reached would hide others."""
@@ -113,7 +113,7 @@ def draw_small(seed: int) -> dict[tuple[str, str], int]:
     return drawn
 
 
-def limits_of(scenario: Scenario, seed: int) -> AbstractContextManager[None]:
+def limits_of(scenario: AmberioScenario, seed: int) -> AbstractContextManager[None]:
     """Within this context, all of the server's code in this process has the limits of this run."""
     scans = short_scans(seed) if len(scenario.keys) <= FEW_KEYS else []
     return changed_limits((small_limits(seed) if scenario.cluster.limits == "small" else []) + scans)

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.verdict import RUN, Anomaly, Check, Verdict
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.watch.reached import Reached
 
 HARNESS: Final = "harness"
@@ -22,7 +22,7 @@ class Case:
 
     seed: int
     target: str = "cluster"
-    scenario: str | Scenario = ""
+    scenario: str | AmberioScenario = ""
     backend: str = "sim"
 
     @property

@@ -3,17 +3,16 @@
 import asyncio
 from collections import Counter
 
-import msgspec
-
 from checker.verdict import run_check
-from tracegen.backends.choice import check_backend, execute_on
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.faults.inject import Injection
 from tracegen.mutants.process import mutants_here
+from tracegen.runner.backends import check_backend
 from tracegen.runner.checking import verify
+from tracegen.runner.report import read_faults
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio.system import execute_on
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.watch.check import check_run
 
@@ -31,11 +30,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         verdict, reached = check_run(run_paths)
     except HarnessError as error:
         return RunResult.of([str(error)])  # in virtual time no machine is too busy, so the server is to blame
-    injections = [msgspec.json.decode(line, type=Injection) for line in run_paths.faults.read_bytes().splitlines()]
+    injections = read_faults(run_paths)
     return RunResult(
         verdict=verdict.extended(run_check((), report.inadequate)),
         counts={"operations": report.operations["total"], "events": verdict.events},
-        injected=Counter(injection.nemesis for injection in injections),
-        effective=Counter(injection.nemesis for injection in injections if injection.bit),
+        injected=Counter(injection.kind for injection in injections),
+        effective=Counter(injection.kind for injection in injections if injection.took_effect),
         reached=reached,
     )

@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from types import ModuleType
 from typing import Final
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator import base, extensions
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 
 
@@ -25,7 +25,7 @@ class SimTarget:
     summary: str
     module: str = "cluster"
     seeds: int = 200
-    generator: Callable[[int], Scenario] | None = None
+    generator: Callable[[int], AmberioScenario] | None = None
 
     def simulate(self, case: Case, run_paths: RunPaths) -> RunResult:
         """Run a case in this process. Raises HarnessError if this machine cannot."""

@@ -27,14 +27,14 @@ from impl.services.volumes.service import VolumeService
 from impl.trace import SharedTrace
 from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError
-from tracegen.core.fault_spec import ARCHIVE_NEMESES
 from tracegen.core.history import RunClock
-from tracegen.core.nemesis import FaultContext
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
-from tracegen.core.schedule import PlannedFault, plan
-from tracegen.faults.inject import NEMESES, execute
+from tracegen.faults.inject import inject_and_heal
+from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.faults.schedule import PlannedFault, plan
+from tracegen.faults.timetable import Timetable
 from tracegen.systems.amberio.generator.base import draw
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.node import SimNode
@@ -103,7 +103,7 @@ class _Device:
 
 
 class _Run:
-    def __init__(self, scenario: Scenario, cluster: SimCluster) -> None:
+    def __init__(self, scenario: AmberioScenario, cluster: SimCluster) -> None:
         self.load = Load(BLOCKS, scenario.seed, RunClock(cluster.loop.time).now_us)
         self.events: list[bytes] = []
         self.problems: list[str] = []
@@ -144,11 +144,13 @@ class _Run:
     async def _strike(self, fault: PlannedFault) -> None:
         await asyncio.sleep(fault.start_s)
         until_s = self._cluster.loop.time() + fault.spec.for_s
-        context = FaultContext(self._cluster, fault.spec, fault.nodes, fault.links, until_s, fault.seed)
-        seen, problem = await execute(NEMESES[fault.spec.nemesis](), context)
+        nemesis = NEMESES[fault.spec.nemesis](
+            cluster=self._cluster, spec=fault.spec, nodes=fault.nodes, links=fault.links, end_s=until_s, seed=fault.seed
+        )
+        effect, problem = await inject_and_heal(nemesis, fault, Timetable())
         self.injected[fault.spec.nemesis] += 1
-        self.effective[fault.spec.nemesis] += seen.bit
-        self.problems += [f"{fault.name} could not be healed: {problem}"] if problem else []
+        self.effective[fault.spec.nemesis] += effect.took_effect
+        self.problems += [problem] if problem else []
 
     async def _repeat(self, work: Work, rest_s: float) -> None:
         while not self._is_over:

@@ -2,20 +2,35 @@
 
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 
+from tracegen.backends.process import ProcessCluster
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
-from tracegen.systems.amberio.process_cluster import ProcessCluster
+from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.system import Amberio
 
 STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))
 
 
+def stub_system(scenario: AmberioScenario, run_paths: RunPaths) -> Amberio:
+    """The plug-in, with stubs for its nodes."""
+    system = Amberio.with_mutants()
+    system.program = STUB
+    system.configure(scenario, "process", run_paths, lambda _: None)
+    return system
+
+
+def stub_cluster(
+    root: Path, nodes: int = 2, *, keep: bool = False, archive: ArchiveShape = NO_ARCHIVE
+) -> AbstractAsyncContextManager[ProcessCluster]:
+    scenario = AmberioScenario("stubs", "says", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), archive=archive)
+    return running(ProcessCluster(stub_system(scenario, RunPaths(root)), RunPaths(root), keep=keep))
+
+
 @asynccontextmanager
-async def stub_cluster(root: Path, nodes: int = 2, *, keep: bool = False) -> AsyncIterator[ProcessCluster]:
+async def running(cluster: ProcessCluster) -> AsyncIterator[ProcessCluster]:
     """The cluster runs for the duration of the block."""
-    cluster = ProcessCluster(RunPaths(root), ClusterShape(nodes, nodes, nodes // 2 + 1), keep=keep, command=STUB)
     try:
         await cluster.start()
         yield cluster

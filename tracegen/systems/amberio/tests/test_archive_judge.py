@@ -5,9 +5,9 @@ import pytest
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation, OperationKind
 from checker.operations import Outcome
-from tracegen.backends.archive.interface import Change, Held
-from tracegen.backends.archive.shape import ArchiveShape, ModeRule
+from tracegen.core.cluster import Change, Held
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
+from tracegen.systems.amberio.scenario import ArchiveShape, ModeRule
 
 KEYS = ArchiveKeys("cluster/", "run/")
 SHAPE = ArchiveShape("s3", "write_through", (ModeRule("run/none/", "none"), ModeRule("run/back/", "write_back")))

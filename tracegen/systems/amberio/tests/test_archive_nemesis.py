@@ -3,33 +3,33 @@
 import asyncio
 import hashlib
 import random
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from checker.history import Fault
 from impl.archive.interface import ALWAYS, ObjectLabel
 from impl.errors import ArchiveError
 from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
-from tracegen.backends.archive.interface import WayFaults
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.backends.connection import HttpConnection
+from tracegen.backends.process import ProcessCluster
 from tracegen.backends.proxy import HOST
 from tracegen.backends.sim.loop import SimLoop
+from tracegen.clients.http import HttpConnection
+from tracegen.core.cluster import WayFaults
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, FaultSpec
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
-from tracegen.core.schedule import PlannedFault
-from tracegen.faults.inject import Injection, inject
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.inject import inject
+from tracegen.faults.registry import ARCHIVE_NEMESES
+from tracegen.faults.schedule import PlannedFault
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
-from tracegen.systems.amberio.process_cluster import ProcessCluster
+from tracegen.systems.amberio.scenario import ArchiveShape
 from tracegen.systems.amberio.sim.archive import SimBucket
-from tracegen.systems.amberio.tests.stub import STUB
+from tracegen.systems.amberio.tests.stub import stub_cluster
 
 pytestmark = pytest.mark.gate
 
@@ -49,7 +49,7 @@ async def nobody() -> str:
     raise AssertionError("this fault has a target")
 
 
-async def strike(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | None, clock: RunClock) -> Injection:
+async def strike(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | None, clock: RunClock) -> Fault:
     """Inject the fault. If there is a `put`, both nodes write while it lasts."""
     recorder = Recorder(root / "history.ndjson", clock)
 
@@ -75,14 +75,8 @@ def name_of(fault: PlannedFault) -> str:
 # -- real processes
 
 
-@asynccontextmanager
-async def stubs(root: Path, archive: ArchiveShape = SHAPE) -> AsyncIterator[ProcessCluster]:
-    cluster = ProcessCluster(RunPaths(root), ClusterShape(2, 2, 2), archive=archive, command=STUB)
-    try:
-        await cluster.start()
-        yield cluster
-    finally:
-        await cluster.stop()
+def stubs(root: Path, archive: ArchiveShape = SHAPE) -> AbstractAsyncContextManager[ProcessCluster]:
+    return stub_cluster(root, archive=archive)
 
 
 class Processes:
@@ -94,7 +88,7 @@ class Processes:
 
     @property
     def archive(self) -> S3Behind:
-        assert self.cluster.archive is not None
+        assert isinstance(self.cluster.archive, S3Behind)
         return self.cluster.archive
 
     async def put(self, node: str, key: str) -> None:
@@ -110,7 +104,7 @@ class Processes:
 
     def endpoint(self, node: str) -> str:
         """The archive's address in the node's configuration."""
-        config = yaml.safe_load(self.cluster._run_paths.config(node).read_text())
+        config = yaml.safe_load((self.cluster.system.cluster[node].home / "config.yaml").read_text())
         endpoint: str = config["archive"]["s3"]["endpoint"]
         return endpoint
 
@@ -132,7 +126,7 @@ def test_a_fault_of_a_nodes_way_is_seen_to_bite_and_heals(
 ) -> None:
     async def main() -> None:
         injection = await strike(processes.cluster, fault, tmp_path, processes.put, RunClock())
-        assert injection.bit, injection.probe
+        assert injection.took_effect, injection.detail
         assert processes.archive.way("n1").faults == WayFaults(late_s=processes.archive.way("n1").faults.late_s)
         assert processes.archive.way("n2").done.total() == 0
         assert (await processes.archive.try_way("n1", 2.0)).result == "answered"
@@ -148,7 +142,7 @@ def test_a_fault_that_hits_nothing_is_seen_not_to_bite(
     monkeypatch.setattr(processes.archive._proxies["n1"], "way", processes.archive.way("n2"))
     put = None if fault in BY_COUNT else processes.put
     injection = processes.runner.run(strike(processes.cluster, fault, tmp_path, put, RunClock()))
-    assert not injection.bit, injection.probe
+    assert not injection.took_effect, injection.detail
 
 
 def test_the_archive_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) -> None:
@@ -162,9 +156,9 @@ def test_the_archive_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) ->
             await cluster.start_node("n1")
             assert world.endpoint("n1") == was
             assert "kept" in await cluster.archive.contents()
-            server = cluster.archive._server
-            assert server.ended() is None
-        assert server.ended() is not None
+            server = world.archive._server.runner
+            assert server.state() == "running"
+        assert server.state() == "gone"
         (line,) = (tmp_path / "archive.ndjson").read_text().splitlines()
         assert '"key":"kept"' in line
 
@@ -175,12 +169,12 @@ def test_an_archive_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(t
     async def main() -> None:
         async with stubs(tmp_path, ArchiveShape("directory", "write_through")) as cluster:
             assert (tmp_path / "archive").is_dir()
-            config = yaml.safe_load((tmp_path / "config" / "n2.yaml").read_text())["archive"]
+            config = yaml.safe_load((tmp_path / "config" / "n2" / "config.yaml").read_text())["archive"]
             assert config["archive_type"] == "directory" and config["directory"] == {"path": str(tmp_path / "archive")}
             recorder = Recorder(tmp_path / "history.ndjson", RunClock())
             injection, _ = await inject(planned("archive_down"), cluster, recorder, nobody)
             recorder.close()
-            assert not injection.bit and "needs an archive of kind s3" in injection.probe
+            assert not injection.took_effect and "needs an archive of kind s3" in injection.detail
 
     run_in_idle_time(main())
 
@@ -225,7 +219,7 @@ def test_a_simulated_fault_bites_those_that_it_hits_and_heals(
     async def main() -> None:
         clock = RunClock(simulated.loop.time, 0)
         injection = await strike(simulated, fault, tmp_path, simulated.put, clock)
-        assert injection.bit, injection.probe
+        assert injection.took_effect, injection.detail
         assert simulated.archive.way("n2").done.total() == 0
         done = simulated.archive.way("n1").done.total()
         await simulated.put("n1", "after")
@@ -241,7 +235,7 @@ def test_a_simulated_fault_that_no_request_meets_does_not_bite(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
     clock = RunClock(simulated.loop.time, 0)
-    assert not simulated.run(strike(simulated, fault, tmp_path, None, clock)).bit
+    assert not simulated.run(strike(simulated, fault, tmp_path, None, clock)).took_effect
 
 
 def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_by_then(simulated: Simulated) -> None:

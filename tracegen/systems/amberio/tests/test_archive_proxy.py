@@ -16,10 +16,9 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.tests.waiting import until
-from tracegen.backends.archive.interface import Held, WayFaults
-from tracegen.backends.spawning import free_ports
+from tracegen.core.cluster import Held, WayFaults
 from tracegen.core.errors import HarnessError
-from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
+from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, process_server
 
 pytestmark = pytest.mark.gate
 
@@ -116,7 +115,7 @@ def _client(archive: S3Behind, node: str) -> Any:
 def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     root = tmp_path_factory.mktemp("archive")
     log = root / "archive.log"
-    archive = S3Behind(("n1", "n2"), S3Process(log, *free_ports(1)), log, root / "archive.ndjson", WAIT_S)
+    archive = S3Behind(("n1", "n2"), process_server(log), log, root / "archive.ndjson", WAIT_S)
     with asyncio.Runner() as runner:
         runner.run(archive.start())
         try:
@@ -313,7 +312,7 @@ def test_an_archive_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pyte
     (tmp_path / "moto" / "__init__.py").write_text("raise ImportError('no moto here')")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     log = tmp_path / "log"
-    archive = S3Behind(("n1",), S3Process(log, *free_ports(1)), log, tmp_path / "changes", 5.0)
+    archive = S3Behind(("n1",), process_server(log), log, tmp_path / "changes", 5.0)
 
     async def story() -> None:
         try:

@@ -11,14 +11,16 @@ from checker.history.amberio.operations import read_operations
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import Lost
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.scenario import Workload
+from tracegen.faults.timetable import Timetable
 from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import LoadShape
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Version
 from tracegen.systems.amberio.workload.client import Client, Shared
 from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.native import Native
-from tracegen.systems.amberio.workload.pace import Appointments
+from tracegen.systems.amberio.workload.pace import as_listed
+from tracegen.systems.amberio.workload.reads import ObjectRecorder
 from tracegen.systems.amberio.workload.s3 import S3
 
 APPLIED = Response(200, {}, b'{"generation":2}')
@@ -59,10 +61,18 @@ def written_down(
 
     async def story() -> None:
         recorder = Recorder(room / "history.ndjson", RunClock())
-        shared = Shared(1, "x/", ("x/k",), Workload(), cast(Cluster, FakeCluster(answers)), recorder, api or Native())
+        shared = Shared(
+            1,
+            "x/",
+            ("x/k",),
+            LoadShape(),
+            cast(Cluster, FakeCluster(answers)),
+            ObjectRecorder(recorder),
+            api or Native(),
+        )
         shared.versions["x/k"].append(Version(1, "c/0"))
         operation = Listed(0.0, "c", "n1", kind, "k", then=("n2",), made_by="c/0")
-        await Client("c", "n1", shared, Script([operation], "x/")).run(1 << 60, Appointments().pace)
+        await Client("c", "n1", shared, Script([operation], "x/")).run(1 << 60, as_listed(Timetable()))
         recorder.close()
 
     asyncio.run(story())

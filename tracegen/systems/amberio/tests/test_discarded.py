@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.faults.inject import Injection
+from checker.history import Fault
 from tracegen.systems.amberio.discarded import TAKES_DISKS, discarded
 
 
-def injection(nemesis: str, node: str) -> Injection:
-    return Injection(
-        name=nemesis, nemesis=nemesis, nodes=(node,), links=(), start_us=0, end_us=1, probe="seen", bit=True
+def injection(nemesis: str, node: str) -> Fault:
+    return Fault(
+        name=nemesis, kind=nemesis, nodes=(node,), links=(), start_us=0, end_us=1, detail="seen", took_effect=True
     )
 
 

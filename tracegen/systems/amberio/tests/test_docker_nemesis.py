@@ -7,16 +7,18 @@ from typing import Any
 
 import pytest
 
-from tracegen.backends.docker.disk import VolumeDisk
-from tracegen.backends.docker.links import FilteredWire
+from checker.history import Fault
+from tracegen.backends.docker.cluster import MachineCluster
+from tracegen.backends.docker.machine import FilteredWire, VolumeDisk
 from tracegen.backends.tests.engine import need_engine
-from tracegen.core.fault_spec import FaultSpec
 from tracegen.core.history import Recorder, RunClock
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
-from tracegen.core.schedule import PlannedFault, links
-from tracegen.faults.inject import Injection, inject
-from tracegen.systems.amberio.docker_cluster import DockerCluster
+from tracegen.faults.inject import inject
+from tracegen.faults.schedule import PlannedFault, links
+from tracegen.runner.backends import cluster_on
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
+from tracegen.systems.amberio.system import Amberio
 
 pytestmark = pytest.mark.containers
 
@@ -33,15 +35,15 @@ def planned(nemesis: str, for_s: float = 0.6, **more: Any) -> PlannedFault:
 class World:
     """A cluster and its event loop."""
 
-    def __init__(self, cluster: DockerCluster, runner: asyncio.Runner, root: Path) -> None:
+    def __init__(self, cluster: MachineCluster, runner: asyncio.Runner, root: Path) -> None:
         self.cluster = cluster
         self._runner = runner
         self._root = root
 
-    def strike(self, fault: PlannedFault) -> Injection:
+    def strike(self, fault: PlannedFault) -> Fault:
         return self._runner.run(self._strike(fault))
 
-    async def _strike(self, fault: PlannedFault) -> Injection:
+    async def _strike(self, fault: PlannedFault) -> Fault:
         recorder = Recorder(self._root / "history.ndjson", RunClock())
         injection, problem = await inject(fault, self.cluster, recorder, _nobody)
         recorder.close()
@@ -64,7 +66,9 @@ async def _nobody() -> str:
 
 def started(root: Path, nemeses: Sequence[str]) -> Iterator[World]:
     need_engine()
-    cluster = DockerCluster(RunPaths(root), SHAPE, nemeses=nemeses)
+    scenario = AmberioScenario("x", "says", cluster=SHAPE, faults=tuple(planned(each).spec for each in nemeses))
+    cluster = asyncio.run(cluster_on("docker", Amberio.with_mutants(), scenario, RunPaths(root)))
+    assert isinstance(cluster, MachineCluster)
     with asyncio.Runner() as runner:
         try:
             runner.run(cluster.start())
@@ -107,14 +111,14 @@ FAULTS = [
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: f"{fault.spec.nemesis}-{fault.spec.how}-{fault.spec.shape}")
 def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, filtered: World) -> None:
     injection = filtered.strike(fault)
-    assert injection.bit, injection.probe
+    assert injection.took_effect, injection.detail
     assert filtered.is_well()
 
 
 @pytest.mark.parametrize("fault", [planned("delay", delay_ms=60.0), planned("drop")], ids=["delay", "drop"])
 def test_what_a_packet_filter_cannot_do_the_proxies_do(fault: PlannedFault, proxied: World) -> None:
     injection = proxied.strike(fault)
-    assert injection.bit, injection.probe
+    assert injection.took_effect, injection.detail
     assert proxied.is_well()
     assert proxied.cluster.versions()["links"] == "the harness's proxies"
 
@@ -127,7 +131,7 @@ def powered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 def test_a_machine_that_loses_its_power_comes_back_with_what_was_synced(powered: World) -> None:
     injection = powered.strike(planned("power_cut"))
-    assert injection.bit, injection.probe
+    assert injection.took_effect, injection.detail
     assert powered.is_well()
     assert Path(powered._root / "platters" / "n1").is_dir()
 
@@ -142,9 +146,9 @@ def nothing(*_: object) -> None:
         (planned("partition", how="reset"), (FilteredWire, "cut")),
         (planned("partition", how="stall"), (FilteredWire, "stall")),
         (planned("one_way", how="stall"), (FilteredWire, "stall")),
-        (planned("loss", drop_share=0.3), (DockerCluster, "lose")),
+        (planned("loss", drop_share=0.3), (MachineCluster, "lose")),
         (planned("disk_full"), (VolumeDisk, "leave_free_space")),
-        (planned("clock_jump", for_s=1.0, skew_ms=3_600_000.0), (DockerCluster, "set_skew_ms")),
+        (planned("clock_jump", for_s=1.0, skew_ms=3_600_000.0), (MachineCluster, "set_skew_ms")),
     ],
     ids=["partition-reset", "partition-stall", "one_way", "loss", "disk_full", "clock_jump"],
 )
@@ -152,11 +156,11 @@ def test_a_fault_that_does_nothing_is_seen_not_to_bite(
     fault: PlannedFault, power: tuple[type, str], filtered: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(*power, nothing)
-    assert not filtered.strike(fault).bit
+    assert not filtered.strike(fault).took_effect
 
 
 def test_a_node_that_was_cut_off_and_is_killed_comes_back_cut_off(filtered: World) -> None:
-    async def story(cluster: DockerCluster) -> None:
+    async def story(cluster: MachineCluster) -> None:
         cluster.wire("n1", "n2").cut()
         await cluster.kill("n1")
         await cluster.start_node("n1")
@@ -169,7 +173,7 @@ def test_a_node_that_was_cut_off_and_is_killed_comes_back_cut_off(filtered: Worl
 
 
 def test_a_node_has_no_rights_over_its_network_and_is_not_root(filtered: World) -> None:
-    node = filtered.cluster._nodes["n1"]._container
+    node = filtered.cluster._container("n1")._container
     assert node is not None
     asks = ["python3", "-c", "import os, sys; sys.exit(os.getuid() == 0)"]
     assert node.exec_run(asks).exit_code == 0

@@ -9,17 +9,16 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from integration.support.cluster import wait_until
-from tracegen.backends.choice import execute_on
 from tracegen.backends.docker.engine import HARNESS, RUN, Mark, connect, left_by
 from tracegen.backends.tests.engine import need_engine
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
-from tracegen.faults.inject import Injection
 from tracegen.runner.checking import verify
+from tracegen.runner.report import read_faults
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.system import execute_on
 
 pytestmark = pytest.mark.containers
 
@@ -44,9 +43,9 @@ def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_not
         assert checked.verdict.status == "accepted", checked.text
 
     asyncio.run(story())
-    faults = msgspec.json.Decoder(Injection).decode_lines(run_paths.faults.read_bytes())
-    assert [fault.nemesis for fault in faults] == ["partition", "kill"]
-    assert "n1>n2 broken" in faults[0].probe
+    faults = read_faults(run_paths)
+    assert [fault.kind for fault in faults] == ["partition", "kill"]
+    assert "n1>n2 broken" in faults[0].detail
     assert all('"event":"serving"' in run_paths.log(node).read_text() for node in report_nodes(run_paths))
     assert left_by(connect(), harness=Mark().harness).count == 0
 

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from checker.tests.support import refusals_of
-from tracegen.backends.choice import execute_on
 from tracegen.backends.tests.engine import need_engine
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.writing import to_toml
 from tracegen.runner.checking import verify
+from tracegen.runner.scenario_file import to_toml
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator import extensions
+from tracegen.systems.amberio.system import execute_on
 from tracegen.systems.amberio.targets.case import Case
 
 

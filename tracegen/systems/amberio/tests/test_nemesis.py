@@ -2,17 +2,20 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from checker.history import Fault
 from impl.tests.waiting import run_in_idle_time
-from tracegen.core.fault_spec import NEMESES, FaultSpec
+from tracegen.backends.process import ProcessCluster
 from tracegen.core.history import Recorder, RunClock
-from tracegen.core.schedule import PlannedFault, links
-from tracegen.faults.inject import Injection, inject
-from tracegen.systems.amberio.process_cluster import ProcessCluster
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.inject import inject
+from tracegen.faults.registry import NEMESES
+from tracegen.faults.schedule import PlannedFault, links
 from tracegen.systems.amberio.tests.stub import stub_cluster
 
 pytestmark = pytest.mark.gate
@@ -35,7 +38,7 @@ async def strike(
     fault: PlannedFault,
     root: Path,
     meanwhile: Callable[[ProcessCluster], Coroutine[Any, Any, None]] | None = None,
-) -> Injection:
+) -> Fault:
     recorder = Recorder(root / "history.ndjson", RunClock(asyncio.get_running_loop().time, 0))
     other = asyncio.create_task(meanwhile(cluster)) if meanwhile else None
     injection, problem = await inject(fault, cluster, recorder, nobody)
@@ -77,8 +80,8 @@ def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, tmp_path: Path) 
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             injection = await strike(cluster, fault, tmp_path)
-            assert injection.bit, injection.probe
-            assert injection.end_us - injection.start_us >= fault.spec.for_s * 0.9e6
+            assert injection.took_effect, injection.detail
+            assert (injection.end_us or 0) - injection.start_us >= fault.spec.for_s * 0.9e6
             assert await all_is_well(cluster)
 
     run_in_idle_time(main())
@@ -88,8 +91,8 @@ def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             injection = await strike(cluster, planned("drop"), tmp_path, open_connections)
-            assert injection.bit, injection.probe
-            assert injection.probe.startswith("1 connections of nodes reset")
+            assert injection.took_effect, injection.detail
+            assert injection.detail.startswith("1 connections of nodes reset")
 
     run_in_idle_time(main())
 
@@ -97,7 +100,7 @@ def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
 def test_dropping_connections_where_there_are_none_does_not_bite(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            assert not (await strike(cluster, planned("drop"), tmp_path)).bit
+            assert not (await strike(cluster, planned("drop"), tmp_path)).took_effect
 
     run_in_idle_time(main())
 
@@ -139,7 +142,7 @@ def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_bite(
 ) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            assert not (await strike(cluster, fault, tmp_path, meanwhile)).bit
+            assert not (await strike(cluster, fault, tmp_path, meanwhile)).took_effect
 
     run_in_idle_time(main())
 
@@ -149,8 +152,8 @@ def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> No
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
             injection = await strike(cluster, planned("partition", how="reset"), tmp_path)
-            assert not injection.bit
-            assert "not every node runs" in injection.probe
+            assert not injection.took_effect
+            assert "not every node runs" in injection.detail
 
     run_in_idle_time(main())
 
@@ -160,8 +163,8 @@ def test_a_kill_of_a_node_that_is_gone_does_not_bite(tmp_path: Path) -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
             injection = await strike(cluster, planned("kill"), tmp_path)
-            assert not injection.bit
-            assert "n1 is gone" in injection.probe
+            assert not injection.took_effect
+            assert "n1 is gone" in injection.detail
 
     run_in_idle_time(main())
 
@@ -178,14 +181,14 @@ def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
             writing = asyncio.create_task(write_later())
             injection, _ = await inject(planned("pause", when="mid_write"), cluster, recorder, nobody)
             await writing
-            assert injection.bit
+            assert injection.took_effect
             assert injection.start_us >= 150_000
             recorder.close()
 
     run_in_idle_time(main())
 
 
-def test_every_nemesis_that_a_scenario_may_name_exists() -> None:
-    from tracegen.faults.inject import NEMESES as BUILT
-
-    assert set(BUILT) == set(NEMESES)
+def test_every_nemesis_is_declared_in_full_and_every_parameter_is_used() -> None:
+    assert all(each.predicate and each.__doc__ for each in NEMESES.values())
+    declared = {name for each in NEMESES.values() for name in each.parameters}
+    assert declared == {each.name for each in fields(FaultSpec) if each.metadata}

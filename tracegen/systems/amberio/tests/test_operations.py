@@ -6,18 +6,18 @@ from pathlib import Path
 import pytest
 
 from checker.history.amberio.operations import read_operations
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import ScenarioError
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.findings import look
 
 BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 
 
-def parsed(operations: str, more: str = "") -> Scenario:
+def parsed(operations: str, more: str = "") -> AmberioScenario:
     return scenarios.parse(tomllib.loads(f"{BEGIN}operations = [\n{operations}\n]\n{more}"), Path("x.toml"))
 
 

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from checker.tests.support import problems_of, refusals_of
-from tracegen.backends.choice import execute_on
 from tracegen.backends.disk.power import PoweredDisk
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import Checked, verify
 from tracegen.runner.report import RunReport
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.system import execute_on
 
 pytestmark = pytest.mark.deep
 

@@ -21,7 +21,7 @@ from tracegen.systems.amberio.tests.stub import stub_cluster
 def test_each_node_dials_the_others_through_proxies_and_keeps_its_secret_to_itself(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path, 3):
-            file = tmp_path / "config" / "n1.yaml"
+            file = tmp_path / "config" / "n1" / "config.yaml"
             assert stat.S_IMODE(file.stat().st_mode) == 0o600
             config = yaml.safe_load(file.read_text())
             assert set(config["routes"]) == {"n2", "n3"}
@@ -61,10 +61,8 @@ def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> Non
 def test_a_death_that_nobody_asked_for_is_reported(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            process = cluster._nodes["n2"].process
-            assert process is not None
-            os.kill(process.pid, signal.SIGKILL)
-            await process.wait()
+            os.kill(cluster.processes["n2"].pid, signal.SIGKILL)
+            await until(lambda: cluster.state("n2") == "gone")
             (line,) = cluster.unexpected_deaths()
             assert line.startswith("n2 ended by itself with exit code -9")
 
@@ -112,7 +110,7 @@ def test_nodes_die_with_a_harness_that_is_killed(tmp_path: Path) -> None:
 
         async def main():
             async with stub_cluster(Path(sys.argv[1])) as cluster:
-                print(*(one.process.pid for one in cluster._nodes.values()), flush=True)
+                print(*(one.pid for one in cluster.processes.values()), flush=True)
                 os.kill(os.getpid(), 9)
 
         asyncio.run(main())

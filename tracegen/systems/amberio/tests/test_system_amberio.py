@@ -7,20 +7,19 @@ import pytest
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.loading import load
-from tracegen.systems.run import Settings, run_system
+from tracegen.systems.tests.support import run_system
 
 
 @pytest.mark.deep
 def test_amberio_is_accepted_under_kills_and_partitions(tmp_path: Path) -> None:
-    settings = Settings(faults=("kill", "partition"), seconds=0, fault_s=0.5, rate_per_s=50)
-    verdict = run_system(load("amberio"), settings, RunPaths(tmp_path))
+    verdict = run_system(load("amberio"), RunPaths(tmp_path), faults=("kill", "partition"), fault_s=0.5, rate_per_s=50)
     assert (verdict.status, verdict.check("trace").status) == ("accepted", "accepted"), verdict
 
 
 @pytest.mark.deep
 def test_a_mutant_that_these_clients_cannot_see_is_refused_by_its_traces(tmp_path: Path) -> None:
     system = load("amberio", {"mutant": "generation-skips"})
-    verdict = run_system(system, Settings(faults=("pause",), seconds=3, fault_s=0.3, rate_per_s=50), RunPaths(tmp_path))
+    verdict = run_system(system, RunPaths(tmp_path), faults=("pause",), duration_s=3, fault_s=0.3, rate_per_s=50)
     assert verdict.refused_by == ("trace",), verdict
 
 

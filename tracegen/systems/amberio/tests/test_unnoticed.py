@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.run_paths import RunPaths
-from tracegen.faults.inject import Injection
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.generator.extensions import HANGING_EVERY, hanging
 from tracegen.systems.amberio.sim.session import simulate
@@ -35,8 +35,15 @@ def put(node: str, takes_s: float | None, status: int = 201, tried: tuple[str, .
 
 
 def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> None:
-    pause = Injection(
-        name="pause", nemesis="pause", nodes=("n1",), links=(), start_us=0, end_us=9 * SECOND_US, bit=True, probe=""
+    pause = Fault(
+        name="pause",
+        kind="pause",
+        nodes=("n1",),
+        links=(),
+        start_us=0,
+        end_us=9 * SECOND_US,
+        took_effect=True,
+        detail="",
     )
     well = [put("n2", 1.0), put("n2", 0.1, 412), put("n1", None), put("n2", 8.0, tried=("n1", "n2"))]
     assert noticed(well, [pause], 2.0) == []

@@ -13,7 +13,7 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.operations import Outcome
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
@@ -41,7 +41,7 @@ async def await_responses(under_way: Callable[[], list[str]]) -> list[str]:
     return [f"{request} is not answered {ANSWERED_S:g} s after all faults are healed" for request in under_way()]
 
 
-async def write_everywhere(shared: Shared, scenario: Scenario) -> list[str]:
+async def write_everywhere(shared: Shared, scenario: AmberioScenario) -> list[str]:
     """One line for each node at which no new write succeeds although all faults are healed."""
     nodes = shared.cluster.nodes
     may_lag = scenario.archive.lag_bytes_max and not scenario.cluster.heal_every_s

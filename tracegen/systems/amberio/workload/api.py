@@ -5,7 +5,7 @@ from typing import Protocol
 from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.core.errors import importing
-from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3
@@ -45,7 +45,7 @@ class Api(Protocol):
         ...
 
 
-def api_of(scenario: Scenario) -> Api:
+def api_of(scenario: AmberioScenario) -> Api:
     """The API that a scenario's clients use."""
     if scenario.cluster.apis == "mixed":
         with importing("grpc", scenario.name):

@@ -12,9 +12,8 @@ from checker.history.amberio.operations import OperationKind
 from checker.operations import Outcome
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.core.errors import Lost, NotSent
-from tracegen.core.history import Recorder
-from tracegen.core.scenario import Workload
 from tracegen.systems.amberio.operations import CONDITION_OF, LISTS
+from tracegen.systems.amberio.scenario import LoadShape
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import NULL, Read, Version, Write
 from tracegen.systems.amberio.workload.bodies import body
@@ -22,7 +21,7 @@ from tracegen.systems.amberio.workload.mix import Intention, Mix, Source
 from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.pace import Pace
-from tracegen.systems.amberio.workload.reads import execute
+from tracegen.systems.amberio.workload.reads import ObjectRecorder, execute
 from tracegen.systems.amberio.workload.sent import MAKES_VERSION, SentWrite
 from tracegen.systems.amberio.workload.shapes import NULL_VERSION, Condition, Result
 from tracegen.systems.amberio.workload.window import Window
@@ -55,9 +54,9 @@ class Shared:
     seed: int
     prefix: str
     keys: Sequence[str]
-    workload: Workload
+    workload: LoadShape
     cluster: Cluster
-    recorder: Recorder
+    recorder: ObjectRecorder
     api: Api = field(default_factory=Native)
     window: Window = field(default_factory=Window)
     etags: dict[str, str] = field(default_factory=dict)
@@ -70,8 +69,6 @@ class Shared:
     """The newest versions of each path that clients have seen, including deleted ones."""
     retries: int = 0
     unexpected: Counter[str] = field(default_factory=Counter)
-    is_load_extended: Callable[[], bool] = lambda: False
-    """Must the load go on, even if its planned time has passed?"""
 
     def note_unexpected(self, line: str) -> None:
         if line in self.unexpected or len(self.unexpected) < UNEXPECTED_KEPT:
@@ -94,13 +91,13 @@ class Client:
         """(path, write id sent, generation returned) -> the id of the write that made it."""
         self._count = 0
 
-    async def run(self, until_us: int, pace: Pace) -> None:
+    async def run(self, until_us: int, pace: Pace, is_extended: Callable[[], bool] = lambda: False) -> None:
         """Carry out operations until none are left, or the load ends: at `until_us`, unless it is extended."""
         now_us = self._shared.recorder.clock.now_us
         try:
             while (intention := self._source.next()) is not None:
                 await pace(intention)
-                if now_us() >= until_us and not self._shared.is_load_extended():
+                if now_us() >= until_us and not is_extended():
                     return
                 await self._perform(intention)
         finally:

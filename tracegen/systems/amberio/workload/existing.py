@@ -11,10 +11,9 @@ from typing import Final
 import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX
-from tracegen.core.cluster import Connection
+from tracegen.core.cluster import Connection, Existing
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.shapes import content_type

@@ -3,8 +3,8 @@
 import asyncio
 from typing import Final
 
-from tracegen.backends.archive.shape import ArchiveShape
 from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import ArchiveShape
 from tracegen.systems.amberio.workload.client import Client, Shared
 from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.pace import think

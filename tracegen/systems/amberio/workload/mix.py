@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from tracegen.core.scenario import Workload
 from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import LoadShape
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Source(Protocol):
 class Mix:
     """Draws operations for one client. All clients of a run share the keys."""
 
-    def __init__(self, workload: Workload, keys: Sequence[str], draw: random.Random) -> None:
+    def __init__(self, workload: LoadShape, keys: Sequence[str], draw: random.Random) -> None:
         self._workload = workload
         self._draw = draw
         self._keys = keys

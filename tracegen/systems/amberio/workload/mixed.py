@@ -4,7 +4,7 @@ import asyncio
 import zlib
 from typing import Any, Final
 
-from tracegen.backends.connection import HttpConnection
+from tracegen.clients.http import HttpConnection
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.grpc_calls import GrpcConnection, reflect

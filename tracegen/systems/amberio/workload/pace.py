@@ -5,6 +5,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from tracegen.core.workload import LoadPhase
 from tracegen.systems.amberio.workload.mix import Intention
 
 Pace = Callable[[Intention], Awaitable[None]]
@@ -18,23 +19,14 @@ async def think(intention: Intention) -> None:
     await asyncio.sleep(intention.think_s)
 
 
-class Appointments:
-    """Listed operations: each has its time, in seconds from now. A client that is late continues at once.
+def as_listed(phase: LoadPhase) -> Pace:
+    """Listed operations: each has its time. A client that is late continues at once."""
 
-    `until` waits for such a time in a run that may fall behind its plan.
-    """
+    async def pace(intention: Intention) -> None:
+        assert intention.listed is not None, f"a {intention.kind} that is not listed"
+        await phase.until(intention.listed.at_s)
 
-    def __init__(self, until: Callable[[float], Awaitable[None]] | None = None) -> None:
-        self._until = until or self._sleep_until
-        self._clock = asyncio.get_running_loop().time
-        self._from_s = self._clock()
-
-    async def pace(self, intention: Intention) -> None:
-        assert intention.listed is not None, f"a {intention.kind} that nobody listed"
-        await self._until(intention.listed.at_s)
-
-    async def _sleep_until(self, at_s: float) -> None:
-        await asyncio.sleep(max(0.0, self._from_s + at_s - self._clock()))
+    return pace
 
 
 class Arrivals:

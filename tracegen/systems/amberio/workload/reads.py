@@ -1,5 +1,7 @@
 """Carries out and records one read, of a client or among the final reads."""
 
+import msgspec
+
 from checker.history.amberio.operations import ObjectOperation
 from checker.operations import Outcome
 from tracegen.core.cluster import Connection
@@ -12,7 +14,24 @@ from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.shapes import Result
 
 
-async def execute(read: Read, api: Api, connection: Connection, recorder: Recorder) -> Result | None:
+class ObjectRecorder:
+    """Records operations on objects, each with the number of its client's previous one, and keeps them for audits."""
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+        self.clock = recorder.clock
+        self.write_begins = recorder.write_begins
+        self.operations: list[ObjectOperation] = []
+        self.last_op: dict[str, int] = {}
+
+    def record(self, operation: ObjectOperation) -> None:
+        operation = msgspec.structs.replace(operation, after=self.last_op.get(operation.client, 0))
+        self.last_op[operation.client] = operation.op
+        self.operations.append(operation)
+        self._recorder.record(operation.as_operation(), is_write=operation.write_id is not None)
+
+
+async def execute(read: Read, api: Api, connection: Connection, recorder: ObjectRecorder) -> Result | None:
     """Carry out a read and record it. Returns None if there was no answer; it is then recorded as failed."""
     named = Named(connection, request_id(read.client, read.op))
     invoke_us = recorder.clock.now_us()

@@ -17,6 +17,7 @@ from urllib.parse import urlencode
 
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.core.workload import LoadPhase, Workload
 from tracegen.systems.amberio.node_config import KEY
 from tracegen.systems.amberio.workload.client import Shared
 
@@ -53,10 +54,11 @@ class _Holder:
     is_answered: bool = False
 
 
-class Revocations:
+class Revocations(Workload):
     """The administrators and the holders of one run."""
 
-    def __init__(self, shared: Shared) -> None:
+    def __init__(self, shared: Shared, duration_s: float) -> None:
+        self._duration_s = duration_s
         self._shared = shared
         self._rng = random.Random(f"{shared.seed}/revocations")
         self._numbers = itertools.count()
@@ -64,18 +66,17 @@ class Revocations:
         self._problems: dict[str, str] = {}
         self._end_s = 0.0
 
-    @property
-    def has_revoked(self) -> bool:
+    def has_enough_load(self) -> bool:
         """Has any revocation been acknowledged?"""
         return any(holder.is_answered for holder in self._holders)
 
-    async def run(self, duration_s: float) -> None:
-        """Grant, revoke and try for so long."""
-        self._end_s = asyncio.get_running_loop().time() + duration_s
+    async def run(self, phase: LoadPhase) -> None:
+        self._phase = phase
+        self._end_s = asyncio.get_running_loop().time() + self._duration_s
         administrators = (self._administer() for _ in range(ADMINISTRATORS))
         await asyncio.gather(*administrators, *map(self._keep_trying, self._shared.cluster.nodes))
 
-    async def judge(self) -> list[str]:
+    async def final(self) -> list[str]:
         """Once all faults are healed, try everything at every node. Returns the first problem of each node."""
         for holder, node in itertools.product(self._holders, self._shared.cluster.nodes):
             for _ in range(FINAL_TRIES):
@@ -84,7 +85,7 @@ class Revocations:
                 await asyncio.sleep(PROBE_S)
             else:
                 self._problems[node] = f"{node} neither admits nor refuses {holder.name}, though all faults are healed"
-        unproven = [] if self.has_revoked else ["no revocation was ever answered"]
+        unproven = [] if self.has_enough_load() else ["no revocation was ever answered"]
         return [*self._problems.values(), *unproven]
 
     async def _administer(self) -> None:
@@ -162,7 +163,7 @@ class Revocations:
 
     async def _goes_on(self, mean_pause_s: float) -> bool:
         await asyncio.sleep(self._rng.uniform(0, 2 * mean_pause_s))
-        return asyncio.get_running_loop().time() < self._end_s or self._shared.is_load_extended()
+        return asyncio.get_running_loop().time() < self._end_s or self._phase.is_load_extended()
 
     def _any_node(self) -> str:
         return self._rng.choice(self._shared.cluster.nodes)

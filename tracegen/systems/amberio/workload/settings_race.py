@@ -12,6 +12,7 @@ from typing import Final
 
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.core.workload import LoadPhase, Workload
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.settings_model import ACKNOWLEDGED, DOCUMENTS
 
@@ -19,10 +20,11 @@ READS_A_CHANGE: Final = 8
 _VALUE: Final = re.compile(rb"<Value>(\d+)</Value>")
 
 
-class SettingsRace:
+class SettingsRace(Workload):
     """The tag counts upwards, a step about every `settings_every_s`."""
 
-    def __init__(self, shared: Shared) -> None:
+    def __init__(self, shared: Shared, duration_s: float) -> None:
+        self._duration_s = duration_s
         self._shared = shared
         self._target = f"/{shared.prefix.partition('/')[0]}?tagging"
         self._rng = random.Random(f"{shared.seed}/settings")
@@ -30,10 +32,13 @@ class SettingsRace:
         self._newest = 0
         self._stale: dict[str, str] = {}
 
-    async def run(self, duration_s: float) -> list[str]:
-        """One line for each node that served a tag older than one that was acknowledged or read before."""
-        end_s = asyncio.get_running_loop().time() + duration_s
+    async def run(self, phase: LoadPhase) -> None:
+        self._phase = phase
+        end_s = asyncio.get_running_loop().time() + self._duration_s
         await asyncio.gather(self._write(end_s), *(self._read(node, end_s) for node in self._shared.cluster.nodes))
+
+    async def stop(self) -> list[str]:
+        """One line for each node that served a tag older than one that was acknowledged or read before."""
         return list(self._stale.values())
 
     async def _write(self, end_s: float) -> None:
@@ -58,7 +63,7 @@ class SettingsRace:
 
     async def _goes_on(self, mean_pause_s: float, end_s: float) -> bool:
         await asyncio.sleep(self._rng.uniform(0, 2 * mean_pause_s))
-        return asyncio.get_running_loop().time() < end_s or self._shared.is_load_extended()
+        return asyncio.get_running_loop().time() < end_s or self._phase.is_load_extended()
 
     async def _ask(self, node: str, method: str, body: bytes | None) -> Response | None:
         with closing(self._shared.cluster.connection(node)) as connection:

@@ -1,6 +1,7 @@
 """The certifier is certified: a correct store is never accused, and each broken promise is found and named."""
 
 import itertools
+import json
 import os
 import random
 import re
@@ -21,7 +22,8 @@ from checker.history.s3.replay import replay
 from checker.tla import tlc
 from checker.verdict import Verdict
 from tracegen.cli.main import app
-from tracegen.systems.s3 import breaking, cleaning, connection, session
+from tracegen.clients import http
+from tracegen.systems.s3 import cleaning, session
 from tracegen.systems.s3.profiles import PROFILES
 from tracegen.systems.s3.tests.small_s3 import Message, Response, Version, error
 from tracegen.systems.s3.tests.small_s3_server import Server, serving
@@ -70,7 +72,7 @@ class Small(System):
 @pytest.fixture(autouse=True)
 def _briskly_in_a_directory_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(connection, "PAUSE_S", 0.02)
+    monkeypatch.setattr(http, "PAUSE_S", 0.02)
     monkeypatch.setattr(session, "BACKOFF_S", 0.005)
     monkeypatch.setattr(cleaning, "BACKOFF_S", 0.005)
 
@@ -153,7 +155,7 @@ def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
 @pytest.mark.deep
 @pytest.mark.parametrize("flaw", ["", "durable-writes"])
 def test_a_kill_shows_whether_writes_are_durable(flaw: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(breaking, "FAULT_S", 0.3)
+    monkeypatch.setattr("tracegen.cli.s3.FAULT_S", 0.3)
     Path("small.py").write_text(PLUGIN)
     verdict = certified("--break", "small.py", "--set", f"flaw={flaw}")
     assert "kill" in {fault.kind or fault.name for fault in read_history(Path(verdict.run)).faults}
@@ -187,8 +189,8 @@ def test_an_outage_is_no_verdict(outage_s: int, why: str, monkeypatch: pytest.Mo
     with serving() as server:
         server.trouble = lambda number, _: error(503, "SlowDown") if number > 50 else None
         result = run("--endpoint", server.url, "--json")
-    assert (result.exit_code, result.stdout) == (2, "")
-    assert why in result.stderr and "could not be cleaned up" in result.stderr
+    assert (result.exit_code, json.loads(result.stdout)["status"]) == (2, "unchecked")
+    assert why in result.stdout and "the clean-up could not delete" in result.stdout
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"], ids=["during the load", "during the clean-up"])
@@ -240,7 +242,7 @@ def test_a_store_that_cannot_be_read_does_not_pass() -> None:
     with serving() as server:
         server.trouble = lambda _, message: error(501, "NotImplemented") if message.method in ("GET", "HEAD") else None
         result = run("--endpoint", server.url, "--bucket", "b")
-    assert result.exit_code == 2 and "no read returned an object" in result.stderr
+    assert result.exit_code == 2 and "no read returned an object" in result.stdout
 
 
 def test_a_store_cannot_put_markup_or_shell_lines_into_the_report() -> None:
@@ -284,7 +286,7 @@ def test_the_reports_and_the_kept_history_show_the_flaw_and_the_curl_lines_repea
     assert "range: bytes=0-49" in script and b"content-range: bytes 0-50/" in shell.stdout
     directory = Path(verdict.run)
     assert 'id="exact-ranges"' in (directory / "report.html").read_text()
-    assert not any(KEYS["AWS_SECRET_ACCESS_KEY"] in file.read_text() for file in directory.iterdir())
+    assert not any(KEYS["AWS_SECRET_ACCESS_KEY"] in file.read_text() for file in directory.rglob("*.*"))
     assert list(check_history(find_model("s3"), read_history(directory), 600).anomaly_counts) == ["exact-ranges"]
 
 

@@ -9,7 +9,8 @@ import pytest
 
 from checker.history.s3.findings import Findings
 from checker.history.s3.model import check_calls
-from tracegen.systems.s3 import connection, probes
+from tracegen.clients import http
+from tracegen.systems.s3 import probes
 from tracegen.systems.s3.session import Session, Target
 from tracegen.systems.s3.tests.small_s3 import Bucket, Message, Response
 from tracegen.systems.s3.tests.small_s3_server import serving
@@ -94,7 +95,7 @@ def broken_promises(probe: Probe, handle: Bug) -> set[str]:
 
 @pytest.mark.parametrize("name", BUGS)
 def test_a_bug_in_one_kind_of_request_breaks_its_promise(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "PAUSE_S", 0)
+    monkeypatch.setattr(http, "PAUSE_S", 0)
     probe, bug, promise = BUGS[name]
     assert broken_promises(probe, Bucket.handle) == set()
     assert promise in broken_promises(probe, bug)

@@ -17,8 +17,8 @@ from impl.node.membership.ledger import IN_FLIGHT_S, Durability, Entry, Ledger, 
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from tracegen.backends.sim.vfs import is_intact
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.codes import Copy
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.audits.stripes import intact_shards, shape_of_stripe
 from tracegen.systems.amberio.sim.inside import digests_in
 from tracegen.systems.amberio.sim.node import SimNode

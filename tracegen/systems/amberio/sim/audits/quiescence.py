@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from impl.model import SYSTEM_START, UPLOAD_PARTS_START
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import uploads_left
 from tracegen.systems.amberio.sim.inside import Inside, digests_in

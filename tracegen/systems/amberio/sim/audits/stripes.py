@@ -17,8 +17,8 @@ from impl.bodies import shard
 from impl.model import SYSTEM_START, UPLOAD_PARTS_START, PartRef
 from impl.protocol.membership import Membership
 from tracegen.backends.sim.vfs import SimDisk, is_intact
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.codes import Copy, Shape, shape_of
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.inside import Inside
 

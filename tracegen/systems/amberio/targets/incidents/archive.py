@@ -7,9 +7,8 @@ from dataclasses import replace
 from typing import Final
 
 from impl.config.tiers import KEY_BYTES_MAX
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX, ArchiveShape
-from tracegen.core.scenario import ClusterShape
+from tracegen.core.cluster import Existing
+from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.archive import Faults
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site, expect, until
 from tracegen.systems.amberio.workload.existing import STATE

@@ -11,8 +11,8 @@ from impl.archive.directory import DirectoryBucket
 from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
 from impl.archive.tree import ArchiveTree
 from impl.environment import RealDisk
-from tracegen.backends.archive.interface import Existing
 from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 HARNESS: Final = "harness"

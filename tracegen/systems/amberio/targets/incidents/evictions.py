@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from tracegen.backends.archive.shape import KEY_PREFIX
+from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until, versioning
 

@@ -7,8 +7,7 @@ from functools import partial
 from types import MethodType
 from typing import Final
 
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until
 
 OBJECTS: Final = 12

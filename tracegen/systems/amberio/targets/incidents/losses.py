@@ -8,9 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tracegen.backends.archive.shape import ArchiveShape
 from tracegen.backends.sim.vfs import is_intact
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
 from tracegen.systems.amberio.workload.native import BLOBS
 

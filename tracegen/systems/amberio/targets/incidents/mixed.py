@@ -12,10 +12,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX, ArchiveShape
-from tracegen.core.scenario import ClusterShape
+from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.archive import metadata
+from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.targets.incidents.bucket import KEYS, NAME, SIZES, Bucket
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Broken, Incident, Site, expect, until
 from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, PLAIN, Version, begin_upload

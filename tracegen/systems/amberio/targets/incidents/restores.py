@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from impl.node.startup.opening import accept_copies, initialise
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
 from tracegen.systems.amberio.workload.native import WRITE_ID
 

@@ -15,12 +15,10 @@ from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
-from tracegen.backends.archive.interface import Existing
-from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
-from tracegen.core.cluster import Response
+from tracegen.core.cluster import Existing, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.features.workload import xml
+from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
@@ -189,7 +187,7 @@ class Site:
         for step in script.split(";"):
             try:
                 async with asyncio.timeout(TIMEOUT_S):
-                    await self.cluster.operators.run(step.strip())
+                    await self.cluster.operators.run_step(step.strip())
             except TimeoutError:
                 raise Broken(f"`{step.strip()}` does not end: {await self.cluster.operators.unfinalized()}") from None
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from impl.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until, versioning
 from tracegen.systems.amberio.targets.incidents.version import texts
 from tracegen.systems.amberio.workload.native import BLOBS

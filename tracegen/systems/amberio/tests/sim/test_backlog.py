@@ -9,9 +9,8 @@ from msgspec.structs import replace
 from impl.model import NO_BALLOT, Ballot
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.core.scenario import ClusterShape
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run

@@ -9,12 +9,12 @@ from typing import Final
 
 import pytest
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.runner.checking import verify
 from tracegen.search.coverage import describe, never_reached
 from tracegen.search.seeds import SeedSearch, run_case
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.table import cases_of
 

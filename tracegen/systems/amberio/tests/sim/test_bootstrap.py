@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim import cluster, session
 from tracegen.systems.amberio.sim.node import SimNode
 

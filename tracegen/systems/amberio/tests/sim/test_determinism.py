@@ -21,7 +21,7 @@ DEEP: Final = (("faults", 3, 20), ("faults", 21, 35), ("glitches", 4_000_001, 4_
 
 def digest(root: Path) -> str:
     """A digest of everything that a run's clients and nodes recorded."""
-    files = sorted([*(root / "traces").iterdir(), root / "history.ndjson", root / "faults.ndjson"])
+    files = sorted([*(root / "traces").iterdir(), root / "history.ndjson"])
     text = hashlib.sha256()
     for file in files:
         text.update(file.name.encode() + b"\0" + file.read_bytes() + b"\0")

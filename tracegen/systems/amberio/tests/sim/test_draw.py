@@ -9,10 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.core import scenario as scenarios
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
-from tracegen.core.schedule import plan
-from tracegen.core.writing import to_toml
+from tracegen.core.nemesis import FaultSpec
+from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.faults.schedule import plan
+from tracegen.runner.scenario_file import to_toml
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator import base
 from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
 from tracegen.systems.amberio.operations import KINDS
@@ -98,7 +99,7 @@ def test_a_thousand_seeds_draw_everything_there_is() -> None:
     drawn = [draw(seed) for seed in MANY]
     every = {*OF_NODES, *OF_LINKS, *ARCHIVE_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every
-    assert set(NEMESES) - {*CONTAINER_NEMESES, "glitches"} == every, "glitches have a range of their own"
+    assert set(NEMESES) - {"memory_limit", "loss", "glitches"} == every, "glitches have a range of their own"
     assert {fault.slows for one in drawn for fault in one.faults} == {"all", "syncs"}
     assert {fault.table for one in drawn for fault in one.faults} == {"registers", "events"}
     assert {kind for one in drawn for kind in one.workload.mix} == set(KINDS)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core.scenario import Scenario, find
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.scenario import AmberioScenario, find
 from tracegen.systems.amberio.targets.case import Case
 
 pytestmark = pytest.mark.deep
@@ -16,7 +16,7 @@ SHORT = replace(SCENARIO, duration_s=1.5, faults=())
 
 
 @pytest.mark.parametrize("scenario", [SCENARIO, SHORT], ids=["faults", "short"])
-def test_the_honest_server_passes(scenario: Scenario, tmp_path: Path) -> None:
+def test_the_honest_server_passes(scenario: AmberioScenario, tmp_path: Path) -> None:
     assert not run_case(Case(1, scenario=scenario), tmp_path).found
 
 

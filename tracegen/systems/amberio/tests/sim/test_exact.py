@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from checker.tests.support import read_fields
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.systems.amberio.sim.session import simulate
 
 pytestmark = pytest.mark.gate
 
-LOAD = Workload(
+LOAD = LoadShape(
     clients_per_node=3, think_ms=2, keys=4, retries=0, roam=0.5, deadline_s=0.3, mix={"put": 4, "delete": 1}
 )
 
@@ -24,7 +24,9 @@ def of_every_kind(seed: int, root: Path) -> RunPaths:
         FaultSpec(nemesis, at_s=0.3 + 0.5 * turn, for_s=0.4, target=f"n{turn % 3 + 1}")
         for turn, nemesis in enumerate(("kill", "power_cut", "pause", "restart"))
     )
-    scenario = Scenario("exact", "says", "tests", 2.6, seed, ClusterShape(3, 3, 2), LOAD, faults, Path("exact.toml"))
+    scenario = AmberioScenario(
+        "exact", "says", "tests", 2.6, seed, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("exact.toml")
+    )
     run_paths = RunPaths(root / str(seed))
     simulate(scenario, seed, run_paths)
     return run_paths

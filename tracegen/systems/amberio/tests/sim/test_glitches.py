@@ -14,9 +14,9 @@ import pytest
 
 from tracegen.backends.sim.glitch import GLITCH, Glitch
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core import scenario as scenarios
-from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim.glitching import WaitPoints
 from tracegen.systems.amberio.targets.case import Case
 

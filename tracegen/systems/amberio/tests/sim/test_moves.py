@@ -22,7 +22,7 @@ from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.cluster import SimCluster
 
 

@@ -6,23 +6,24 @@ from pathlib import Path
 
 import pytest
 
+from checker.history import read_history
 from checker.tests.support import read_fields
-from tracegen.backends.archive.shape import ArchiveShape
-from tracegen.backends.choice import check_backend
-from tracegen.backends.disk.power import NEMESES as POWERED
-from tracegen.core import scenario as scenarios
 from tracegen.core.errors import HarnessError
-from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, MACHINE_NEMESES, NEMESES, FaultSpec
+from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.faults.registry import NEMESES as POWERED
+from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.gate
 
-LOAD = Workload(
+LOAD = LoadShape(
     clients_per_node=2,
     think_ms=15,
     keys=6,
@@ -38,8 +39,17 @@ ONE_FAULT = {
 }
 
 
-def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> Scenario:
-    return Scenario("one", "says", "tests", duration_s, 1, ClusterShape(3, 3, 2), LOAD, faults, Path("one.toml"))
+CONTAINER_NEMESES = ("memory_limit", "loss")
+MACHINE_NEMESES = (
+    *("power_cut", "disk_full", "disk_error", "slow_disk", "bit_rot", "bad_sectors"),
+    *("clock_jump", "clock_skew", "mangle", "half_open", "glitches"),
+)
+
+
+def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:
+    return AmberioScenario(
+        "one", "says", "tests", duration_s, 1, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("one.toml")
+    )
 
 
 def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
@@ -60,10 +70,10 @@ def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: 
     slow = FaultSpec("slow_disk", at_s=0.3, for_s=2.5, target="all", delay_ms=100, delay_jitter_ms=0, slows="syncs")
     report = simulated(tmp_path / "run", slow)
     assert report.inadequate == [] and report.problems == []
-    (struck,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
+    (struck,) = read_history(tmp_path / "run").faults
     took_us: dict[str, list[int]] = {"put": [], "get": []}
     for each in read_fields(tmp_path / "run"):
-        is_during = struck["start_us"] + 1e5 < each["invoke_us"] and (each["return_us"] or 0) < struck["end_us"]
+        is_during = struck.start_us + 1e5 < each["invoke_us"] and (each["return_us"] or 0) < (struck.end_us or 0)
         if is_during and each["outcome"] == "ok" and each["kind"] in took_us:
             took_us[each["kind"]].append(each["return_us"] - each["invoke_us"])
     assert min(took_us["put"]) > 1e5 > 5e4 > min(took_us["get"])
@@ -111,14 +121,14 @@ def test_a_node_struck_again_while_all_start_keeps_no_other_away(tmp_path: Path)
     again = FaultSpec("disk_lost", at_s=0.31, for_s=0.1, target="n1")
     report = simulate(scenario_of(dark, again, duration_s=0.8), 1, RunPaths(tmp_path / "run"))
     assert report.problems == []
-    faults = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
-    assert [fault["bit"] for fault in faults] == [True, True]
+    faults = read_history(tmp_path / "run").faults
+    assert [fault.took_effect for fault in faults] == [True, True]
 
 
 def test_a_node_whose_disk_fails_stops_itself_and_comes_back(tmp_path: Path) -> None:
     simulated(tmp_path / "run", FaultSpec("disk_error", at_s=0.4, for_s=1.0, target="n2"))
-    (fault,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
-    assert fault["probe"].endswith("errors, gone")
+    (fault,) = read_history(tmp_path / "run").faults
+    assert fault.detail.endswith("errors, gone")
     assert (tmp_path / "run" / "traces" / "n2.2.ndjson").exists()
 
 
@@ -157,7 +167,7 @@ SLOWER = replace(LOAD, think_ms=50.0)
 """Slow enough that few writes of a path arrive while the archive is busy with one."""
 
 
-def archive_scenario(mode: str, *faults: FaultSpec) -> Scenario:
+def archive_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
     archive = ArchiveShape("s3", mode, request_lifetime_s=1.0)
     return replace(scenario_of(*faults, duration_s=2.0), archive=archive, workload=SLOWER)
 
@@ -197,14 +207,14 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
     fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
     simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
-    (struck,) = [json.loads(line) for line in (tmp_path / "run" / "faults.ndjson").read_text().splitlines()]
+    (struck,) = read_history(tmp_path / "run").faults
     writes = read_fields(tmp_path / "run")
     during = [
         each
         for each in writes
-        if each["kind"] == "put" and struck["start_us"] + 2e5 < each["invoke_us"] < struck["end_us"] - 5e5
+        if each["kind"] == "put" and struck.start_us + 2e5 < each["invoke_us"] < (struck.end_us or 0) - 5e5
     ]
-    assert during and all(each["outcome"] == "unknown" or each["return_us"] > struck["end_us"] for each in during)
+    assert during and all(each["outcome"] == "unknown" or each["return_us"] > (struck.end_us or 0) for each in during)
 
 
 @pytest.mark.parametrize(

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.core import scenario as scenarios
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim import session
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.targets.case import Case, RunResult

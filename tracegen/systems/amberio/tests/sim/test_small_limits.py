@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.choice import check_backend
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import find
+from tracegen.runner.backends import check_backend
 from tracegen.systems.amberio.generator.extensions import CORNER_EVERY, corners, rotation
+from tracegen.systems.amberio.scenario import find
 from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.sim.small_limits import SMALL, draw_small, limits_of
 

@@ -6,9 +6,9 @@ from typing import Final
 import pytest
 
 from checker.verify import Options, verify
-from tracegen.core import scenario as scenarios
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.targets.case import Case
 
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]

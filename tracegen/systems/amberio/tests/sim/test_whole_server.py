@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from impl.access.credentials import Credential, Credentials, Identity
-from tracegen.core.scenario import ClusterShape
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim import node
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run

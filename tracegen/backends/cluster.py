@@ -1,0 +1,353 @@
+"""A cluster of real nodes of any system: what the process backend and the Docker backend have in common.
+
+The harness uses only a node's command line, files, ports and signals. Nodes die with the harness, however it ends.
+"""
+
+import asyncio
+import os
+import platform
+import pwd
+import shutil
+import signal
+import time
+from abc import abstractmethod
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
+from importlib import metadata
+from typing import ClassVar, Final, Protocol
+
+from tracegen.backends import agent
+from tracegen.backends.clock import NodeClock
+from tracegen.backends.disk.power import PoweredDisk, powered_disk
+from tracegen.backends.disk.throttle import throttle_of
+from tracegen.backends.network import ProxyNetwork
+from tracegen.backends.proxy import HOST
+from tracegen.clients.http import HttpConnection
+from tracegen.core.calling import call, together
+from tracegen.core.cluster import ArchiveBehind, Crossing, Existing, Link, NodeState, PluginCluster, Wire
+from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.core.nemesis import Capability
+from tracegen.core.run_paths import RunPaths, last_lines
+from tracegen.core.system import Address, Node, System
+
+POLL_S: Final = 0.05
+STOP_TIMEOUT_S: Final = 15.0
+CLEAN_EXIT_TIMEOUT_S: Final = 60.0
+"""Longer, because it is a problem of the run if a system that `exits_cleanly` has to be killed."""
+
+
+class NodeRunner(Protocol):
+    """Runs one node, as processes or as a container."""
+
+    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None: ...
+
+    async def end(self, number: signal.Signals, timeout_s: float) -> int:
+        """Send this signal, and kill the node if that is not enough. Returns the exit code, negative for a signal."""
+
+    def pause(self) -> None: ...
+
+    def resume(self) -> None: ...
+
+    def state(self) -> NodeState: ...
+
+    def exit_code(self) -> int | None:
+        """That of a node that has ended by itself; its log is complete after the call."""
+
+
+class RealCluster(PluginCluster):
+    """It is equipped with the capabilities that the run `needs`. `keep` keeps the nodes' data when it stops."""
+
+    lacks: ClassVar[Collection[Capability]]
+    _FUSE_PROVIDES: ClassVar = {Capability.VOLATILE_DISK, Capability.FILLABLE_DISK, Capability.SLOW_DISK}
+
+    def __init__(
+        self, system: System, run_paths: RunPaths, needs: Collection[Capability] = (), *, keep: bool = False
+    ) -> None:
+        super().__init__(system.node_names, system.helpers)
+        self.system = system
+        self.gateway = HOST
+        """The IP address at which nodes reach the harness's proxies."""
+        self._paths = RunPaths(run_paths.root.absolute())
+        self._needs = frozenset(needs)
+        self._keep = keep
+        self._owner = _owner(system)
+        self._cleanup = AsyncExitStack()
+        self._network = ProxyNetwork(self.members, self._identify, system.probe_path)
+        self._archive: ArchiveBehind | None = None
+        self._runners: dict[str, NodeRunner] = {}
+        self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        """Overlapping faults must not start or end a node at the same time."""
+        self._started: set[str] = set()
+        """The nodes that the harness has started, and not yet ended."""
+        self._may_die: set[str] = set()
+        """The nodes whose end was asked for, or has been reported."""
+        self._crashes: list[str] = []
+        self._disks: dict[str, PoweredDisk] = {}
+        self._clocks: dict[str, NodeClock] = {}
+
+    @abstractmethod
+    async def _open(self) -> dict[str, dict[str, Address]]:
+        """Acquire what the backend needs. Returns where each node listens, by port name."""
+
+    async def _equip(self, node: Node) -> None:
+        """Add the node's runner to `_runners`."""
+
+    def _identify(self, source: Address, proxy: Address) -> str | None:
+        """The node that has connected from the first address to the second; None if it was no node."""
+        return None
+
+    @property
+    def archive(self) -> ArchiveBehind | None:
+        return self._archive
+
+    async def start(self, existing: Sequence[Existing] = ()) -> None:
+        paths, system = self._paths, self.system
+        paths.make()
+        for directory in () if self._keep else (paths.disks, paths.copies, paths.platters):
+            self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, directory, ignore_errors=True)
+        self._cleanup.push_async_callback(self._unmount)
+        addresses = await self._open()
+        self._cleanup.callback(self._network.close)
+        await self._network.open(addresses, self.gateway)
+        nodes = await together(self._provide(name, addresses) for name in self.members)
+        system.cluster = {node.name: node for node in nodes}
+        self._archive = await self._cleanup.enter_async_context(system.running_archive(self, existing))
+        for names in [(name,) for name in self.members] if system.starts_in_order else [self.members]:
+            await together(map(self.start_node, names))
+        await call(system.set_up)
+
+    async def stop(self) -> list[str]:
+        async with self._cleanup:
+            problems = await asyncio.gather(*map(self._stop_node, sorted(self._started)))
+        return [problem for problem in problems if problem]
+
+    def connection(self, node: str) -> HttpConnection:
+        return HttpConnection(*self.system.cluster[node].address)
+
+    async def start_node(self, node: str) -> None:
+        described = self.system.cluster[node]
+        async with self._locks[node]:
+            if self.state(node) != "gone":
+                raise HitByAnotherFault(f"{node} runs already; it cannot be started")
+            if node in self._started:
+                self._crashes += [] if node in self._may_die else [self._death(node)]
+                await self._end(node, signal.SIGKILL)  # the processes that it has left
+            await call(self.system.prepare, described)
+            command = await call(self.system.command, described)
+            if not isinstance(command, list | tuple):
+                raise HarnessError(f"the command of {node} is {command!r}; return a list of arguments")
+            clock = self._clocks[node].environment if node in self._clocks else {}
+            environment = {**clock, **await call(self.system.environment, described)}
+            await self._runners[node].start([str(part) for part in command], environment)
+            self._started.add(node)
+            self._may_die.discard(node)
+        await self._until_ready(node)
+
+    async def kill(self, node: str) -> int:
+        return await self._signal(node, signal.SIGKILL)
+
+    async def terminate(self, node: str) -> int:
+        number = self.system.stop_signal
+        code = await self._signal(node, number)
+        return 0 if code in (-number, 128 + number) and not self.system.exits_cleanly else code
+
+    def pause(self, node: str) -> None:
+        self._live_runner(node).pause()
+
+    def resume(self, node: str) -> None:
+        self._live_runner(node).resume()
+
+    def state(self, node: str) -> NodeState:
+        return self._runners[node].state() if node in self._runners else "gone"
+
+    def unexpected_deaths(self) -> list[str]:
+        dead = [node for node in sorted(self._started - self._may_die) if self.state(node) == "gone"]
+        self._crashes += map(self._death, dead)
+        self._may_die.update(dead)
+        return list(self._crashes)
+
+    def versions(self) -> dict[str, str]:
+        versions = {"python": platform.python_version(), "system": platform.platform(terse=True)}
+        with suppress(metadata.PackageNotFoundError):
+            versions["amberio"] = metadata.version("amberio")
+        return versions
+
+    def wire(self, source: str, target: str) -> Wire:
+        return self._network.wires[source, target]
+
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+        return await self._network.probe(source, target, timeout_s)
+
+    async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
+        return await self._network.is_reset(source, target, timeout_s)
+
+    def is_bypassed(self, links: Collection[Link]) -> bool:
+        return self._network.is_bypassed(links)
+
+    def disk(self, node: str) -> object:
+        return throttle_of(self._paths.platters / node)
+
+    async def cut_power(self, node: str) -> int:
+        self._disks[node].hold()
+        await self.kill(node)
+        return await self._disks[node].cut()
+
+    async def spoil_part(self, node: str) -> bool:
+        return await self._disks[node].spoil_part()
+
+    async def lose_disk(self, node: str) -> int:
+        if self.state(node) != "gone":
+            raise HarnessError(f"{node} still runs: its disk cannot be replaced")
+        return await self._on_disk(node, agent.wipe)
+
+    async def copy_disk(self, node: str) -> None:
+        self.pause(node)
+        try:
+            await self._on_disk(node, agent.back_up, str(self._paths.copies / node))
+        finally:
+            self.resume(node)
+
+    async def restore_disk(self, node: str) -> int:
+        return await self._on_disk(node, agent.restore, str(self._paths.copies / node))
+
+    async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
+        return await self._on_disk(node, agent.corrupt_table_rows, seed, table)
+
+    def set_skew_ms(self, node: str, skew_ms: float) -> None:
+        self._clocks[node].set_skew_ms(skew_ms)
+
+    async def stamped_skew_ms(self, node: str) -> float | None:
+        try:
+            reported_s = await call(self.system.wall_clock_s, self.system.cluster[node])
+        except HarnessError:  # it may respond the next time
+            return None
+        if reported_s is None:
+            raise HarnessError(f"the plug-in does not report the time of {node}; give it `wall_clock_s`")
+        return (reported_s - time.time()) * 1000
+
+    async def _on_disk(self, node: str, command: Callable[..., int], *arguments: str) -> int:
+        return await asyncio.to_thread(command, str(self.system.cluster[node].data), *arguments)
+
+    async def _provide(self, name: str, addresses: Mapping[str, Mapping[str, Address]]) -> Node:
+        """Give a node its addresses, directories, disk, clock and runner."""
+        paths = self._paths
+        node = Node(
+            name=name,
+            number=self.members.index(name) + 1,
+            listen=addresses[name],
+            advertised=self._network.advertised[name] if self._is_proxied else addresses[name],
+            routes=self._network.routes(name) if self._is_proxied else {},
+            data=paths.disks / name,
+            home=paths.home(name),
+            log=paths.log(name),
+            traces=paths.traces,
+        )
+        if name in self.nodes and self._FUSE_PROVIDES & self._needs:
+            self._disks[name] = powered_disk(paths, name)
+            await self._disks[name].mount(self._owner)
+        for directory in (node.data, node.home, node.traces):
+            directory.mkdir(exist_ok=True)
+            if self._owner is not None:
+                os.chown(directory, *self._owner)
+        node.data.chmod(0o700)
+        if name in self.nodes and Capability.CLOCK in self._needs:
+            self._clocks[name] = NodeClock(node.home / "clock", self.system.container.faketime)
+        await self._equip(node)
+        return node
+
+    @property
+    def _is_proxied(self) -> bool:
+        return True
+
+    async def _unmount(self) -> None:
+        await asyncio.gather(*(disk.unmount() for disk in self._disks.values()))
+
+    def _live_runner(self, node: str) -> NodeRunner:
+        if node not in self._runners:
+            raise HarnessError(f"{node!r} is not a node that the harness has started")
+        if self.state(node) == "gone":
+            raise HarnessError(f"{node} is gone: it cannot get a signal")
+        return self._runners[node]
+
+    async def _signal(self, node: str, number: signal.Signals) -> int:
+        async with self._locks[node]:
+            self._live_runner(node)
+            return await self._end(node, number)
+
+    async def _end(self, node: str, number: signal.Signals) -> int:
+        self._may_die.add(node)
+        timeout_s = CLEAN_EXIT_TIMEOUT_S if self.system.exits_cleanly else STOP_TIMEOUT_S
+        code = await self._runners[node].end(number, timeout_s)
+        self._started.discard(node)
+        return code
+
+    async def _stop_node(self, node: str) -> str:
+        """Returns what went wrong, if anything."""
+        if not self.system.exits_cleanly or node in self._may_die:
+            await self._end(node, signal.SIGKILL)
+            return ""
+        if self.state(node) == "paused":
+            self.resume(node)  # or it would not react to the signal
+        code = await self._end(node, self.system.stop_signal)
+        return f"{node} ended with exit code {code}{last_lines(self._paths.log(node))}" if code else ""
+
+    def _death(self, node: str) -> str:
+        code = self._runners[node].exit_code()
+        return f"{node} ended by itself with exit code {code}{last_lines(self._paths.log(node))}"
+
+    async def _until_ready(self, name: str) -> None:
+        node, ready_s = self.system.cluster[name], self.system.ready_s
+        end_s = time.monotonic() + ready_s
+        reason = "its readiness check fails"
+        while time.monotonic() < end_s:
+            if name in self._may_die:
+                raise HitByAnotherFault(f"{name} was ended while it started")
+            if self.state(name) == "gone":
+                raise HarnessError(f"a node does not start, or does not stay in the foreground: {self._death(name)}")
+            try:
+                if await call(self.system.is_ready, node, timeout_s=ready_s):
+                    return
+            except HarnessError as error:
+                reason = str(error)
+            await asyncio.sleep(POLL_S)
+        raise HarnessError(f"{name} at {node.address} is not ready after {ready_s:g} s: {reason}{last_lines(node.log)}")
+
+
+class RemoteCluster(RealCluster):
+    """The nodes of `System.running_at`, which the harness neither starts nor breaks."""
+
+    lacks = frozenset(Capability)
+
+    async def _open(self) -> dict[str, dict[str, Address]]:
+        return {node: {self.system.ports[0]: self._address(node)} for node in self.members}
+
+    async def start_node(self, node: str) -> None:
+        await self._until_ready(node)
+
+    def state(self, node: str) -> NodeState:
+        return "running"
+
+    @property
+    def _is_proxied(self) -> bool:
+        return False
+
+    def _address(self, node: str) -> Address:
+        address = self.system.running_at.get(node, "")
+        host, _, port = address.rpartition(":")
+        if not host or "/" in host or not port.isdecimal():
+            raise HarnessError(f"running_at has {address!r} for {node}; use HOST:PORT, such as 10.0.0.5:2379")
+        return Address(host, int(port))
+
+
+def _owner(system: System) -> tuple[int, int] | None:
+    """The ids of the nodes' user and group, unless they are the harness's."""
+    if system.user is None or os.getuid() != 0:
+        return None
+    if system.user.isdecimal():
+        return int(system.user), int(system.user)
+    try:
+        entry = pwd.getpwnam(system.user)
+    except KeyError:
+        raise HarnessError(f"the plug-in's user is {system.user!r}, who does not exist on this machine") from None
+    return entry.pw_uid, entry.pw_gid

@@ -1,0 +1,241 @@
+"""The Docker backend: each node is a container, in a private network without access to the outside.
+
+The harness sits at the network's gateway, with its clients and proxies. Everything that a run creates at the engine is
+removed, even if the harness is killed.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
+
+from tracegen.backends.cluster import RealCluster
+from tracegen.backends.docker.container import NodeContainer, to_completion
+from tracegen.backends.docker.engine import Mark, connect, left_by, remove, understood
+from tracegen.backends.docker.machine import AGENT, AGENT_PORT, FilteredWire, Machine, PacketFilter, VolumeDisk
+from tracegen.backends.docker.network import make_network
+from tracegen.backends.docker.reaper import Reaper
+from tracegen.core.cluster import Crossing, Wire
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import Capability
+from tracegen.core.system import Address, Node
+
+if TYPE_CHECKING:
+    from docker.models.containers import Container
+
+FIRST_PORT: Final = 17_001
+UNLIMITED_BYTES: Final = 1 << 40
+VOLUME_BYTES: Final = 256 * 1024 * 1024
+
+
+class DockerCluster(RealCluster):
+    """Nodes connect to each other through the harness's proxies, which recognise them by their IP addresses."""
+
+    lacks: ClassVar[Collection[Capability]] = (Capability.PACKET_FILTER, Capability.SIMULATION)
+
+    async def _open(self) -> dict[str, dict[str, Address]]:
+        if self.system.image is None:
+            raise HarnessError(f"{self.system.name} has no `image`; use --backend process")
+        self._image = self.system.image
+        self._mark = Mark()
+        self._limit_hits_before: dict[str, int] = {}
+        self._client = await asyncio.to_thread(connect)
+        self._cleanup.callback(self._client.close)
+        self._versions = await asyncio.to_thread(self._pull)
+        self._cleanup.push_async_callback(asyncio.to_thread, Reaper(self._mark.run).let_go)
+        self._cleanup.push_async_callback(asyncio.to_thread, self._remove)
+        self._subnet = await to_completion(lambda: make_network(self._client, self._mark))
+        self.gateway = self._subnet.gateway
+        self._hosts = {name: self._subnet.node(number) for number, name in enumerate(self.members)}
+        ports = {name: self.system.fixed_ports.get(name, at) for at, name in enumerate(self.system.ports, FIRST_PORT)}
+        return {node: {name: Address(host, port) for name, port in ports.items()} for node, host in self._hosts.items()}
+
+    async def _equip(self, node: Node) -> None:
+        self._runners[node.name] = NodeContainer(partial(self._launch_node, node), node.log)
+
+    def _identify(self, source: Address, proxy: Address) -> str | None:
+        return next((name for name, host in self._hosts.items() if host == source.host), None)
+
+    def versions(self) -> dict[str, str]:
+        links = "the harness's proxies" if self._is_proxied else "packet filters of the nodes' networks"
+        return super().versions() | self._versions | {"links": links}
+
+    def archive_container(self, image: str, binds: Sequence[str]) -> tuple[NodeContainer, Address]:
+        """A container beside the nodes, which no fault hits, and the address at which it may listen."""
+
+        def launch(command: Sequence[str], environment: Mapping[str, str]) -> "Container":
+            user = f"{os.getuid()}:{os.getgid()}"
+            settings = {"entrypoint": list(command), "environment": dict(environment), "user": user}
+            return self._launch("archive", image, self._subnet.archive, binds, ["DAC_OVERRIDE"], **settings)
+
+        return NodeContainer(launch, self._paths.log("archive")), Address(self._subnet.archive, FIRST_PORT)
+
+    async def limit_memory(self, node: str, free_bytes: int) -> None:
+        own_bytes, self._limit_hits_before[node] = await asyncio.to_thread(self._container(node).memory)
+        self._may_die.add(node)  # the kernel may kill it
+        await asyncio.to_thread(self._container(node).limit_memory, own_bytes + free_bytes)
+
+    async def memory_refusals(self, node: str) -> int:
+        if await asyncio.to_thread(self._container(node).was_out_of_memory):
+            return 1
+        _, limit_hits = await asyncio.to_thread(self._container(node).memory)
+        return limit_hits - self._limit_hits_before[node]
+
+    async def unlimit_memory(self, node: str) -> None:
+        await asyncio.to_thread(self._container(node).limit_memory, UNLIMITED_BYTES)
+        if self.state(node) != "gone":
+            self._may_die.discard(node)
+
+    def _container(self, node: str) -> NodeContainer:
+        return cast(NodeContainer, self._runners[node])
+
+    @property
+    def _user(self) -> tuple[int, int]:
+        return self._owner or (os.getuid(), os.getgid())
+
+    def _network_of(self, node: Node) -> str:
+        return node.address.host
+
+    def _disk_of(self, node: Node) -> str:
+        return str(node.data)
+
+    def _launch_node(self, node: Node, command: Sequence[str], environment: Mapping[str, str]) -> "Container":
+        system, options = self.system, self.system.container
+        faketime = [self._clocks[node.name].library] if node.name in self._clocks and not options.faketime else []
+        binds = [
+            *(f"{path}:{path}:ro" for path in (system.folder, *options.read_only, *faketime)),
+            *(f"{path}:{path}" for path in (node.home, node.traces, *options.writable)),
+            *(f"{self._disk_of(node)}:{path}" for path in (node.data, system.volume) if path),
+        ]
+        settings: dict[str, Any] = {"command": list(command) or None}
+        if options.replaces_entry_point:
+            settings = {"entrypoint": list(command), "working_dir": str(node.home)}
+        settings |= {"environment": dict(environment), "user": "{}:{}".format(*self._user)}
+        return self._launch(node.name, self._image, self._network_of(node), binds, options.capabilities, **settings)
+
+    def _launch(
+        self, name: str, image: str, host: str, binds: Sequence[str], allowed: Sequence[str] | None, **settings: Any
+    ) -> "Container":
+        """Start a container at an IP address, or in the network of "container:ID", with only `allowed` capabilities."""
+        api, network = self._client.api, host if host.startswith("container:") else self._subnet.name
+        # without an init process, the program would be process 1, which ignores SIGTERM by default
+        config: dict[str, Any] = {"binds": list(binds), "network_mode": network, "init": True}
+        config["log_config"] = {"type": "json-file"}
+        if allowed is not None:
+            config |= {"cap_drop": ["ALL"], "cap_add": list(allowed), "security_opt": ["no-new-privileges"]}
+        with understood():
+            if network != host:
+                endpoint = api.create_endpoint_config(ipv4_address=host)
+                settings |= {"hostname": name, "networking_config": {"EndpointsConfig": {network: endpoint}}}
+            created = api.create_container(
+                image,
+                name=self._mark.name(name),
+                labels=self._mark.labels,
+                healthcheck={"test": ["NONE"]},  # the harness checks more often
+                host_config=api.create_host_config(**config),
+                **settings,
+            )
+            container = self._client.containers.get(created["Id"])
+            container.start()
+        return container
+
+    def _pull(self) -> dict[str, str]:
+        """Pull the image if it is missing. Returns its digest, and the engine's version."""
+        from docker.errors import ImageNotFound
+
+        try:
+            with understood():
+                try:
+                    image = self._client.images.get(self._image)
+                except ImageNotFound:
+                    image = self._client.images.pull(self._image)
+                return {"engine": f"Docker {self._client.version()['Version']}", "image": str(image.id)}
+        except HarnessError as error:
+            raise HarnessError(f"the image {self._image!r} is missing, and cannot be pulled: {error}") from None
+
+    def _remove(self) -> None:
+        remove(self._client, self._mark.run)
+        if left := left_by(self._client, self._mark.run).containers:
+            raise HarnessError(f"containers are left at the engine: {', '.join(left)}")
+
+
+class MachineCluster(DockerCluster):
+    """Each node also has a machine (`machine.py`), so that the kernel itself drops its packets and fills its disk.
+
+    A packet filter can neither delay nor end a connection: runs that need this use the proxies after all.
+    """
+
+    lacks = (Capability.SIMULATION,)
+    _FUSE_PROVIDES: ClassVar = {Capability.VOLATILE_DISK, Capability.SLOW_DISK}
+
+    async def _open(self) -> dict[str, dict[str, Address]]:
+        addresses = await super()._open()
+        self._machines: dict[str, Machine] = {}
+        self._volumes: dict[str, VolumeDisk] = {}
+        self._packets = PacketFilter(self._machines, addresses[self.nodes[0]][self.system.ports[0]].port)
+        return addresses
+
+    async def _equip(self, node: Node) -> None:
+        container = await to_completion(lambda: self._launch_machine(node))
+        machine = self._machines[node.name] = Machine(node.name, node.address.host, container)
+        self._cleanup.callback(machine.close)
+        await machine.until_up()
+        if not self._is_proxied:
+            machine.run("count_packets", [host for host in self._hosts.values() if host != machine.host])
+        if Capability.FILLABLE_DISK in self._needs:
+            self._volumes[node.name] = VolumeDisk(machine, str(node.data))
+        await super()._equip(node)
+
+    def wire(self, source: str, target: str) -> Wire:
+        return super().wire(source, target) if self._is_proxied else FilteredWire(source, target, self._packets)
+
+    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+        if self._is_proxied:
+            return await super().try_link(source, target, timeout_s)
+        address = self.system.cluster[target].address
+        return Crossing(*await self._machines[source].ask("probe", *address, self.system.probe_path, timeout_s))
+
+    def lose(self, source: str, target: str, share: float) -> None:
+        if self._is_proxied:
+            raise HarnessError("links through the harness's proxies lose no packets; use loss without delay and drop")
+        self._packets.lose(source, target, share)
+
+    def lost_packets(self, source: str, target: str) -> int:
+        return self._packets.lost_packets(source, target)
+
+    def disk(self, node: str) -> object:
+        return self._volumes.get(node) or super().disk(node)
+
+    async def _on_disk(self, node: str, command: Callable[..., int], *arguments: str) -> int:
+        if node not in self._volumes:
+            return await super()._on_disk(node, command, *arguments)
+        return int(await self._machines[node].ask(command.__name__, str(self.system.cluster[node].data), *arguments))
+
+    @property
+    def _is_proxied(self) -> bool:
+        return Capability.PROXIES in self._needs or self.system.probe_path is None
+
+    def _network_of(self, node: Node) -> str:
+        return self._machines[node.name].network_mode
+
+    def _disk_of(self, node: Node) -> str:
+        return self._mark.name(f"{node.name}-disk") if Capability.FILLABLE_DISK in self._needs else str(node.data)
+
+    def _launch_machine(self, node: Node) -> "Container":
+        binds = [f"{AGENT}:{AGENT}:ro"]
+        if Capability.FILLABLE_DISK in self._needs:
+            mount = "size={},uid={},gid={},mode=0700".format(VOLUME_BYTES, *self._user)
+            options = {"type": "tmpfs", "device": "tmpfs", "o": mount}
+            with understood():
+                self._client.api.create_volume(self._disk_of(node), "local", options, self._mark.labels)
+            binds.append(f"{self._disk_of(node)}:{node.data}")
+        return self._launch(
+            f"{node.name}-machine",
+            str(self.system.container.machine_image),
+            node.address.host,
+            binds,
+            ("NET_ADMIN", "NET_RAW", "DAC_OVERRIDE", "CHOWN", "FOWNER"),
+            entrypoint=["python3", str(AGENT), str(AGENT_PORT)],
+            user="0",
+        )

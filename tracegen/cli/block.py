@@ -1,0 +1,86 @@
+"""`tracegen block`: its options, and their validation."""
+
+import subprocess
+from collections.abc import Sequence
+from functools import partial
+from itertools import cycle
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from checker.history.blocks import Guarantee
+from tracegen.cli.options import AsJson, Runs
+from tracegen.cli.run import checked_run, exit_with
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths, new_run
+from tracegen.systems.block.device import SERVER, BlockServer, Connect, DeviceConnection, Plan
+from tracegen.systems.block.iscsi import IscsiDevice
+from tracegen.systems.block.nbd import NbdDevice
+
+
+def block_command(
+    nbd: Annotated[list[str] | None, typer.Option(metavar="URI", help="nbd://HOST:PORT/EXPORT, or nbd+unix.")] = None,
+    iscsi: Annotated[list[str] | None, typer.Option(metavar="URL", help="iscsi://HOST:PORT/TARGET/LUN.")] = None,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Confirm that its data may be destroyed.")] = False,
+    server: Annotated[
+        str | None, typer.Option(metavar="COMMAND", help="Run the server; each round kills and restarts it.")
+    ] = None,
+    crash: Annotated[
+        str | None, typer.Option(metavar="COMMAND", help="Your own way to break the server, run in each round.")
+    ] = None,
+    claim: Annotated[list[Guarantee] | None, typer.Option(help="A further promise to hold it to; repeatable.")] = None,
+    rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = Plan.rounds,
+    requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = Plan.requests,
+    depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = Plan.depth,
+    blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = Plan.blocks,
+    seed: Annotated[int, typer.Option(help="Decides the requests.")] = Plan.seed,
+    timeout: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = Plan.timeout_s,
+    runs: Runs = Path("runs"),
+    as_json: AsJson = False,
+) -> None:
+    """Test whether a block device keeps its promises when connections or its server break. This destroys its data.
+
+    If a device has several addresses, repeat --nbd or --iscsi: the next one is used whenever one fails.
+
+    \b
+    Example: tracegen block --nbd nbd://127.0.0.1/scratch --overwrite --claim prefix
+             tracegen block --nbd nbd://127.0.0.1 --overwrite --server "nbdkit -f -i 127.0.0.1 file disk.raw"
+    """
+    connect = _connector(nbd or [], iscsi or [])
+    if not overwrite:
+        raise HarnessError(f"this overwrites the first {4 * blocks} KiB of the device; give --overwrite if it may")
+    plan, run_paths = Plan(rounds, requests, depth, blocks, seed, timeout, claim or ()), new_run(runs, "block")
+    system = BlockServer(plan, connect, partial(_crash, crash, run_paths, timeout) if crash else None, server)
+    exit_with(checked_run(system, system.scenario, run_paths), as_json)
+
+
+def _connector(nbd: Sequence[str], iscsi: Sequence[str]) -> Connect:
+    if bool(nbd) == bool(iscsi) or not all(uri.startswith(("nbd://", "nbd+unix://")) for uri in nbd):
+        raise HarnessError("give either --nbd nbd://HOST:PORT/EXPORT (there is no TLS), or --iscsi URL")
+    return with_failover([partial(NbdDevice.connect if nbd else IscsiDevice.connect, each) for each in nbd or iscsi])
+
+
+def with_failover(ways: Sequence[Connect]) -> Connect:
+    """Connects in one way until that fails, and then in the next."""
+    turns = cycle(ways)
+    way = next(turns)
+
+    async def connect() -> DeviceConnection:
+        nonlocal way
+        try:
+            return await way()
+        except Exception:
+            way = next(turns)
+            raise
+
+    return connect
+
+
+def _crash(command: str, run_paths: RunPaths, timeout_s: float) -> None:
+    with run_paths.log(SERVER).open("ab") as log:
+        code = subprocess.call(
+            ["bash", "-c", command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, timeout=timeout_s
+        )
+    if code:
+        raise HarnessError(f"--crash ended with exit code {code}")

@@ -1,0 +1,113 @@
+"""`tracegen s3`: its options, and their validation."""
+
+import re
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated, Final
+from urllib.parse import urlsplit
+
+import botocore.session
+import typer
+from botocore.credentials import Credentials
+from botocore.exceptions import BotoCoreError, ClientError
+
+from checker.errors import CannotCheck
+from checker.report import as_junit
+from checker.tla import tlc
+from tracegen.cli.options import AsJson, Runs, parse_faults, parse_options
+from tracegen.cli.run import checked_run, exit_with
+from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.run_paths import new_run
+from tracegen.core.scenario import Rotation
+from tracegen.systems.loading import default_scenario, load
+from tracegen.systems.s3.conformance import Conformance, S3Endpoint
+from tracegen.systems.s3.profiles import PROFILES
+from tracegen.systems.s3.session import Target
+from tracegen.systems.s3.wire import DEFAULT_REGION
+
+RUNS: Final = Path("runs/s3")
+FAULT_S: Final = Rotation.for_s
+_NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
+
+
+def s3_command(
+    endpoint: Annotated[list[str] | None, typer.Option(help="The store's URL; repeat it for its other nodes.")] = None,
+    bucket: Annotated[str | None, typer.Option(help="A bucket to write to.", show_default="a temporary one")] = None,
+    keys: Annotated[
+        str | None, typer.Option(metavar="ACCESS:SECRET", help="Credentials.", show_default="those of AWS's tools")
+    ] = None,
+    region: Annotated[str, typer.Option(help="The region to sign for.")] = DEFAULT_REGION,
+    clients: Annotated[int, typer.Option(min=2, max=200, help="Concurrent clients.")] = 16,
+    operations: Annotated[int, typer.Option(min=200, max=1_000_000, help="Requests to send, at least.")] = 20_000,
+    application: Annotated[
+        str | None, typer.Option("--for", help=f"Fail only for what this needs: {', '.join(PROFILES)}.")
+    ] = None,
+    system: Annotated[
+        str | None, typer.Option("--break", metavar="SYSTEM", help="Start this plug-in, and test it under faults.")
+    ] = None,
+    faults: Annotated[
+        str | None, typer.Option(help="With --break: faults, with commas.", show_default="those it declares")
+    ] = None,
+    options: Annotated[
+        list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="With --break: an option of the plug-in.")
+    ] = None,
+    with_tlc: Annotated[bool, typer.Option("--tlc/--no-tlc", help="Have TLC replay the history, too.")] = True,
+    seed: Annotated[int, typer.Option(min=0, help="Decides the choices of clients and faults.")] = 1,
+    runs: Runs = RUNS,
+    junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
+    as_json: AsJson = False,
+) -> None:
+    """Find out whether an S3 endpoint keeps the promises that applications rely on.
+
+    Concurrent clients write, read, list and race, and delete all they wrote. Each promise is seen to hold, or is
+    broken by a few requests, which are shown as curl lines. The run's directory gets the history and the reports.
+
+    \b
+    Example: tracegen s3 --endpoint http://127.0.0.1:9000
+             tracegen s3 --endpoint https://a --endpoint https://b --bucket test --for slatedb
+             tracegen s3 --break amberio --faults kill,partition
+    """
+    if application is not None and application not in PROFILES:
+        raise HarnessError(f"--for is {application!r}; use one of {', '.join(PROFILES)}")
+    if bool(endpoint) == bool(system) or (endpoint and (faults or options)):
+        raise HarnessError("give either --endpoint URL, or --break SYSTEM with its --faults and --set")
+    try:
+        target, tool = _target(endpoint or (), bucket, region, keys), tlc.locate() if with_tlc else None
+        loaded = load(system, parse_options(options)) if system else S3Endpoint(target.urls)
+        scenario = default_scenario(loaded, parse_faults(faults), 0.0, FAULT_S if system else 0.0, workload="s3")
+        if system and not (scenario.rotation and scenario.rotation.faults):
+            raise HarnessError(f"{loaded.name} has no fault to inject; name some with --faults")
+        run_paths = new_run(runs, loaded.name if system else "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
+        with closing(Conformance(loaded, target, clients, operations, seed, tool, application)) as test:
+            verdict = checked_run(loaded, replace(scenario, seed=seed), run_paths, suite=test.suite)
+        if junit is not None:
+            junit.write_bytes(as_junit(verdict))
+    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
+        raise HarnessError(redacted(str(error), {})) from None
+    exit_with(verdict, as_json)
+
+
+def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> Target:
+    for option, name in (("--bucket", bucket), ("--region", region)):
+        if name is not None and not _NAME.fullmatch(name):
+            raise HarnessError(f"{option} is {name!r}; use a name of letters, digits, dots and hyphens")
+    origins = tuple(map(_origin, urls))
+    if keys is None:
+        return Target(origins, bucket, region, botocore.session.Session().get_credentials() if urls else None)
+    access, _, secret = keys.rpartition(":")
+    if not access or not secret or not keys.isprintable():
+        raise HarnessError("--keys must be the access key, a colon, and the secret key")
+    return Target(origins, bucket, region, Credentials(access, secret))
+
+
+def _origin(url: str) -> str:
+    try:
+        parts = urlsplit(url)
+        has_host = bool((parts.hostname or "").encode("idna")) and parts.port != 0 and "@" not in parts.netloc
+        if has_host and parts.scheme in ("http", "https") and not parts.path.strip("/") and not parts.query:
+            return f"{parts.scheme}://{parts.netloc}"
+    except ValueError:
+        pass
+    raise HarnessError(f"--endpoint is {url!r}; use http://HOST:PORT or https://HOST, and --bucket for the bucket")

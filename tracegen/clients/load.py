@@ -1,0 +1,203 @@
+"""The workload of an ordinary plug-in: threads that execute a generator's steps through the plug-in's `Client`s."""
+
+import asyncio
+import itertools
+import json
+import random
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final, cast
+
+from msgspec.structs import replace
+
+from checker.history import Operation
+from checker.report.summary import frequent_errors
+from tracegen.core.calling import call, describe, together
+from tracegen.core.cluster import PluginCluster
+from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import Call, Client, ClientSession, Generator, Refused, System
+from tracegen.core.workload import LoadPhase, RunContext, Workload
+
+CLIENTS_PER_NODE: Final = 2
+POLL_S: Final = 0.02
+KEYS_AT_A_TIME: Final = 3
+USES_PER_KEY: Final = 60
+"""Keys are retired, so that values stay small and no later write hides the loss of an earlier one."""
+BACK_OFF_S: Final = 0.1
+STOP_S: Final = 10.0
+ERROR_CHARACTERS: Final = 300
+
+
+class ClientWorkload(Workload):
+    """The generator's first operations, its steps during the load, and then its last operations at each node."""
+
+    def __init__(self, system: System, generator: Generator, scenario: Scenario, context: RunContext) -> None:
+        self.system = system
+        self.generator = generator
+        self.seed = scenario.seed
+        self.context = context
+        self.operations: dict[int | str, Operation] = {}
+        """By id. An operation is here as unknown from before it is sent."""
+        self.keys: dict[str, None] = {}
+        self.prefix = f"{secrets.token_hex(4)}-" if system.running_at else ""  # earlier runs have left keys
+        self.ids, self.values, self.key_uses = itertools.count(1), itertools.count(1), itertools.count()
+        self._count = scenario.clients.count or CLIENTS_PER_NODE * len(context.cluster.nodes)
+        self._think_s = self._count / scenario.clients.rate_per_s
+        self._loop = asyncio.get_running_loop()
+        self._lock = threading.Lock()
+        self._is_over = self._is_closed = False
+
+    async def set_up(self) -> None:
+        await call(self._session, "first", 0, self.generator.first, 0.0)
+
+    async def run(self, phase: LoadPhase) -> None:
+        sessions = [(f"c{number + 1}", number, self._steps, self._think_s) for number in range(self._count)]
+        clients = asyncio.create_task(together(call(self._session, *each, timeout_s=None) for each in sessions))
+        try:
+            while phase.is_load_extended() and not clients.done():
+                await asyncio.wait([clients], timeout=POLL_S)
+            self._is_over = True
+            with suppress(TimeoutError):  # the operation of a client that hangs stays unknown
+                async with asyncio.timeout(STOP_S):
+                    await clients
+        finally:
+            self._is_over = True
+            clients.cancel()
+
+    async def until_recovered(self) -> None:
+        await self.context.await_write(self.system.ready_s)
+
+    async def final(self) -> list[str]:
+        await cast(PluginCluster, self.context.cluster).repair()
+        for number in range(len(self.context.cluster.nodes)):
+            await call(self._session, f"last{number + 1}", number, self.generator.last, 0.0)
+        return []
+
+    async def tear_down(self) -> None:
+        with self._lock:
+            self._is_closed = True
+        for operation in self.operations.values():
+            if operation.return_us is None:
+                self.context.recorder.record(operation, is_write=False)
+
+    def record(self, operation: Operation) -> None:
+        """From a client's thread, before an operation is sent and when it has ended. Raises HarnessError."""
+        is_write = operation.outcome == "ok" and self.generator.is_write(operation)
+        with self._lock:
+            if self._is_closed:
+                raise HarnessError("the run is over")
+            self.operations[operation.id] = operation
+            if operation.return_us is not None:
+                self.context.recorder.record(operation, is_write=is_write)
+            elif operation.argument is not None:
+                self._loop.call_soon_threadsafe(self.context.recorder.write_begins, operation.node)
+
+    def inadequacies(self) -> list[str]:
+        """A line for each function that was tried and never ended ok, with its most frequent error."""
+        operations = list(self.operations.values())
+        lines = []
+        for function in sorted({each.function for each in operations}):
+            own = [each for each in operations if each.function == function]
+            if all(each.outcome != "ok" for each in own):
+                count, example = next(iter(frequent_errors(own)), (len(own), "no error"))
+                lines.append(f"no {function} succeeded; {count} of {len(own)} ended with: {example}")
+        return lines
+
+    def _steps(self, session: ClientSession) -> None:
+        while not self._is_over:
+            self.generator.step(session)
+
+    def _session(self, name: str, number: int, script: Callable[[ClientSession], None], think_s: float) -> None:
+        session = _Session(self, name, number, think_s)
+        try:
+            script(session)
+        finally:
+            session.disconnect()
+
+
+class _Session:
+    """A `ClientSession`. It pauses for `think_s` on average before an operation."""
+
+    def __init__(self, load: ClientWorkload, name: str, number: int, think_s: float) -> None:
+        self.draw = random.Random(f"{load.seed}/{name}")
+        self.memory: dict[str, Any] = {}
+        self._load = load
+        self._name = name
+        self._number = number
+        self._think_s = think_s
+        self._client: Client | None = None
+        self._node = ""
+
+    def unique(self) -> int:
+        return next(self._load.values)
+
+    def key(self, name: str = "") -> str:
+        name = name or f"k{next(self._load.key_uses) // USES_PER_KEY + self.draw.randrange(KEYS_AT_A_TIME)}"
+        self._load.keys[self._load.prefix + name] = None
+        return self._load.prefix + name
+
+    def used_keys(self) -> list[str]:
+        return list(self._load.keys)
+
+    def invoke(self, function: str, key: str = "", argument: Any = None) -> Operation:
+        load, nodes = self._load, self._load.context.cluster.nodes
+        time.sleep(self.draw.uniform(0, 2 * self._think_s))
+        if self._node not in nodes:
+            self.disconnect()
+            self._node = nodes[self._number % len(nodes)]
+        pending = Operation(
+            id=next(load.ids), client=self._name, node=self._node, function=function, key=key,
+            argument=_as_json(argument), outcome="unknown", invoke_us=self._now_us(),
+        )  # fmt: skip
+        load.record(pending)
+        ended = self._attempt(pending, Call(function, key, argument))
+        error = ended.error and redacted(ended.error, load.system.options)[:ERROR_CHARACTERS]
+        load.record(ended := replace(ended, return_us=self._now_us(), error=error))
+        if ended.outcome == "unknown":
+            self.disconnect()  # a late answer must not be taken for that of the next operation
+        if ended.outcome != "ok":
+            time.sleep(BACK_OFF_S)
+        return ended
+
+    def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
+        end_s = time.monotonic() + self._load.system.ready_s
+        while (ended := self.invoke(function, key, argument)).outcome != "ok":
+            if time.monotonic() > end_s or (ended.outcome == "unknown" and not is_repeatable):
+                raise HarnessError(f"{ended.node} fails although no fault is active: {ended}")
+        return ended
+
+    def disconnect(self) -> None:
+        client, self._client = self._client, None
+        if client is not None:
+            with suppress(Exception):  # its connection may be broken
+                client.close()
+
+    def _attempt(self, pending: Operation, asked: Call) -> Operation:
+        system = self._load.system
+        try:
+            if self._client is None:
+                self._client = system.client(system.cluster[self._node])
+            pending = replace(pending, node=getattr(self._client, "served_by", None) or pending.node)
+            return replace(pending, outcome="ok", result=_as_json(self._client.invoke(asked)))
+        except (HarnessError, NotImplementedError, NameError, ImportError):
+            raise  # mistakes in the plug-in, which no fault explains
+        except Refused as error:
+            return replace(pending, outcome="failed", error=str(error))
+        except Exception as error:
+            was_sent = self._client is not None
+            return replace(pending, outcome="unknown" if was_sent else "failed", error=describe(error))
+
+    def _now_us(self) -> int:
+        return self._load.context.recorder.clock.now_us()
+
+
+def _as_json(value: object) -> Any:
+    """A copy, as it will be read from the history's file."""
+    try:
+        return json.loads(json.dumps(value, allow_nan=False))
+    except (TypeError, ValueError) as error:
+        raise HarnessError(f"{value!r:.100} cannot be recorded ({error}); use numbers, strings, lists, dicts") from None

@@ -1,0 +1,72 @@
+"""Faults of a node's wall clock. Nothing may depend on it for order or time-outs."""
+
+import asyncio
+from typing import Final, Protocol
+
+from tracegen.core.cluster import Cluster
+from tracegen.core.nemesis import Capability, Effect, Nemesis
+
+
+class WithClocks(Cluster, Protocol):
+    """A cluster whose nodes' wall clocks can be set wrong."""
+
+    def set_skew_ms(self, node: str, skew_ms: float) -> None:
+        """Set the error of a node's wall clock."""
+
+    async def stamped_skew_ms(self, node: str) -> float | None:
+        """The error of the last time that the node recorded, at that moment; None if it has recorded none."""
+
+
+class _ClockFault(Nemesis[WithClocks]):
+    needs = Capability.CLOCK
+    may_hit_all = True
+
+    def set_skew_ms(self, skew_ms: float) -> None:
+        for node in self.nodes:
+            self.cluster.set_skew_ms(node, skew_ms)
+
+    async def probe(self, least_ms: float) -> Effect:
+        """Are the times that the nodes recorded wrong by at least this much?"""
+        stamped = {node: await self.cluster.stamped_skew_ms(node) for node in self.nodes}
+        details = (
+            f"{node} {'wrote no time' if skew_ms is None else f'wrote a time that is {skew_ms:+,.0f} ms off'}"
+            for node, skew_ms in stamped.items()
+        )
+        return Effect(all(each is not None and abs(each) >= least_ms for each in stamped.values()), ", ".join(details))
+
+    async def heal(self) -> None:
+        self.set_skew_ms(0.0)
+
+
+class ClockJump(_ClockFault):
+    """The clock jumps, and jumps back at the end."""
+
+    name = "clock_jump"
+    predicate = "has its clock jump"
+    parameters = ("skew_ms",)
+
+    async def inject(self) -> None:
+        self.set_skew_ms(self.spec.skew_ms)
+
+    async def hold(self) -> Effect:
+        await self.wait_out()
+        return await self.probe(abs(self.spec.skew_ms) / 2)
+
+
+class ClockSkew(_ClockFault):
+    """The clock runs too fast or too slow: it drifts in steps, and is corrected at the end."""
+
+    name = "clock_skew"
+    predicate = "has a clock that goes wrong"
+    parameters = ("skew_ms", "period_s")
+
+    async def hold(self) -> Effect:
+        spec, began_s = self.spec, self.now_s
+        while (now_s := self.now_s) < self.end_s:
+            share = (now_s - began_s) / spec.for_s
+            self.set_skew_ms(spec.skew_ms * share)
+            await asyncio.sleep(min(spec.period_s, self.end_s - now_s))
+        return await self.probe(abs(spec.skew_ms) / 10)
+
+
+NEMESES: Final = (ClockJump, ClockSkew)

@@ -1,0 +1,175 @@
+"""Faults of a node's process."""
+
+import asyncio
+import signal
+from collections.abc import Collection
+from typing import ClassVar, Final, Protocol
+
+from tracegen.core.cluster import Cluster
+from tracegen.core.nemesis import C, Capability, Effect, Nemesis
+
+SIGNAL_DELIVERY_S: Final = 0.02
+
+
+class WithMemory(Cluster, Protocol):
+    """A cluster whose nodes' memory can be limited."""
+
+    async def limit_memory(self, node: str, free_bytes: int) -> None:
+        """Limit the node to this much more than it uses now."""
+
+    async def memory_refusals(self, node: str) -> int:
+        """How often the node has hit its limit, or been killed for it, since it was limited."""
+
+    async def unlimit_memory(self, node: str) -> None: ...
+
+
+class WaitPoints(Protocol):
+    """The places in the code where tasks of these `nodes` wait. Each place is drawn once in `period_s`."""
+
+    async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
+        """Cause glitches of up to `longest_s` until `end_s` on the loop's clock. Returns how many hit a call."""
+
+    async def wait_point(self, nodes: Collection[str], period_s: float, seed: str) -> None:
+        """Returns at the instant at which a place is drawn."""
+
+
+class WithWaitPoints(Cluster, Protocol):
+    """A simulated cluster."""
+
+    @property
+    def glitching(self) -> WaitPoints: ...
+
+
+class NodeOutage(Nemesis[C]):
+    """The base of the faults that stop their targets, and start them again at the end."""
+
+    parameters: ClassVar[tuple[str, ...]] = ("when",)
+    is_one_shot = True
+    evidence: ClassVar[str] = "exit code {}"
+    """Describes the number that `stop` returns."""
+
+    async def stop(self, node: str) -> int:
+        raise NotImplementedError
+
+    def is_effective(self, result: int) -> bool:
+        """Does this result of `stop` show that the fault took effect?"""
+        return result > 0
+
+    async def inject(self) -> None:
+        self._results = {node: await self.stop(node) for node in self.nodes}
+
+    async def hold(self) -> Effect:
+        await self.wait_out()
+        return self.probe()
+
+    def probe(self) -> Effect:
+        found = [(node, result, self.cluster.state(node)) for node, result in self._results.items()]
+        return Effect(
+            all(state == "gone" and self.is_effective(result) for _, result, state in found),
+            ", ".join(f"{node} {self.evidence.format(result)}, {state}" for node, result, state in found),
+        )
+
+    async def heal(self) -> None:
+        await self.start_stopped()
+
+
+class Kill(NodeOutage[Cluster]):
+    """SIGKILL: the process ends between two instructions, and loses everything that it had not written."""
+
+    name = "kill"
+    predicate = "is killed"
+
+    async def stop(self, node: str) -> int:
+        return await self.cluster.kill(node)
+
+    def is_effective(self, result: int) -> bool:
+        return result == -signal.SIGKILL
+
+
+class Restart(NodeOutage[Cluster]):
+    """A graceful restart: the node drains and stops, and is started again after a while."""
+
+    name = "restart"
+    predicate = "is asked to end and started again"
+
+    async def stop(self, node: str) -> int:
+        return await self.cluster.terminate(node)
+
+    def is_effective(self, result: int) -> bool:
+        return result == 0
+
+    async def hold(self) -> Effect:
+        effect = self.probe()
+        await self.wait_out()
+        return effect
+
+
+class Pause(Nemesis[Cluster]):
+    """SIGSTOP: the process stops with its connections open, as in a long garbage collection or on a frozen machine.
+
+    When it resumes, it does not know that time has passed, and sends what it was about to send.
+    """
+
+    name = "pause"
+    predicate = "is paused"
+    parameters = ("when",)
+
+    async def inject(self) -> None:
+        for node in self.nodes:
+            self.cluster.pause(node)
+
+    async def hold(self) -> Effect:
+        await asyncio.sleep(SIGNAL_DELIVERY_S)
+        first = [self.cluster.state(node) for node in self.nodes]
+        await self.wait_out()
+        last = [self.cluster.state(node) for node in self.nodes]
+        details = (f"{node} {a} at first, {b} at last" for node, a, b in zip(self.nodes, first, last, strict=True))
+        return Effect({*first, *last} == {"paused"}, "; ".join(details))
+
+    async def heal(self) -> None:
+        for node in self.nodes:
+            self.cluster.resume(node)
+
+
+class MemoryLimit(Nemesis[WithMemory]):
+    """A node gets hardly more memory than it uses: the kernel reclaims its caches, and then kills it (OOM)."""
+
+    name = "memory_limit"
+    needs = Capability.MEMORY
+    parameters = ("free_bytes",)
+
+    async def inject(self) -> None:
+        for node in self.nodes:
+            await self.cluster.limit_memory(node, self.spec.free_bytes)
+
+    async def hold(self) -> Effect:
+        await self.wait_out()
+        hits = {node: await self.cluster.memory_refusals(node) for node in self.nodes}
+        details = (f"{node} hit its limit {count} times, {self.cluster.state(node)}" for node, count in hits.items())
+        return Effect(all(hits.values()), ", ".join(details))
+
+    async def heal(self) -> None:
+        for node in self.nodes:
+            await self.cluster.unlimit_memory(node)
+        await self.start_stopped()
+
+
+class Glitches(Nemesis[WithWaitPoints]):
+    """Single calls of a node are late or fail: to other nodes, to its disks and to the archive.
+
+    Each place in the code is hit once in `period_s`, for up to `delay_ms`, so rare calls are hit as often as others.
+    """
+
+    name = "glitches"
+    predicate = "has single calls that are late or fail"
+    needs = Capability.SIMULATION
+    parameters = ("delay_ms", "period_s")
+    may_hit_all = True
+
+    async def hold(self) -> Effect:
+        spec = self.spec
+        count = await self.cluster.glitching.run(self.nodes, spec.period_s, spec.delay_ms / 1000, self.end_s, self.seed)
+        return Effect(count > 0, f"{count} glitches hit calls")
+
+
+NEMESES: Final = (Kill, Pause, Restart, MemoryLimit, Glitches)

@@ -1,0 +1,136 @@
+"""All nemeses by name, and what follows from their declarations: how `[[faults]]` is read, and what it needs."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import fields
+from typing import Any, Final, NamedTuple
+
+from tracegen.core.nemesis import NODES_FOR, SYMBOLIC_TARGETS, Capability, FaultSpec, Nemesis
+from tracegen.core.reading import TableReader
+from tracegen.core.scenario import DURATION_S_MAX, Scenario
+from tracegen.faults import archive, clock, disk, network, process
+
+_ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
+    *network.NEMESES,
+    *process.NEMESES,
+    *disk.NEMESES,
+    *clock.NEMESES,
+    *archive.NEMESES,
+)
+NEMESES: Final = {each.name: each for each in _ALL}
+ARCHIVE_NEMESES: Final = tuple(each.name for each in _ALL if each.needs is Capability.ARCHIVE)
+OF_LINKS: Final = tuple(each.name for each in _ALL if each.breaks_links)
+LOSES_COPIES: Final = frozenset(each.name for each in _ALL if each.loses_copies)
+_PARAMETERS: Final = tuple(each for each in fields(FaultSpec) if each.metadata)
+
+
+class Preset(NamedTuple):
+    """A fault that needs no further parameters, as `System.faults` and a rotation name it."""
+
+    nemesis: str
+    target: str = "random"
+    shape: str = "split"
+
+
+_SPECIAL: Final = (Capability.ARCHIVE, Capability.SIMULATION, Capability.MEMORY, Capability.PACKET_FILTER)
+PRESETS: Final = {
+    each.name: Preset(each.name) for each in _ALL if each.needs not in _SPECIAL and not each.needs_layout
+} | {
+    "kill_all": Preset("kill", "all"),
+    "power_cut": Preset("power_cut", "all"),
+    "partition_halves": Preset("partition", "minority"),
+    "partition_bridge": Preset("partition", shape="bridge"),
+    "partition_ring": Preset("partition", "all", "ring"),
+    "partition_all": Preset("partition", "all"),
+}
+
+
+def declaration(name: str) -> type[Nemesis[Any]]:
+    """The nemesis of this name. A system's own fault has the defaults."""
+    return NEMESES.get(name, Nemesis)
+
+
+def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capability]:
+    """The built-in faults and parameters that a scenario uses, with what each needs. `own` faults need nothing."""
+    rotating = scenario.rotation.faults if scenario.rotation else ()
+    names = [PRESETS[name].nemesis for name in rotating if name in PRESETS and name not in own]
+    names += [fault.nemesis for fault in scenario.faults if fault.nemesis not in own]
+    needs = {name: declaration(name).needs for name in sorted(names)}
+    if any(fault.table == "log" for fault in scenario.faults):
+        needs["a corrupt log"] = Capability.SIMULATION
+    if any(fault.when == "mid_step" for fault in scenario.faults):
+        needs["mid_step"] = Capability.SIMULATION
+    return needs
+
+
+def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = ()) -> FaultSpec:
+    """Read one entry of `[[faults]]`, which may name one of the system's `own` faults. The reader collects errors."""
+    name = reader.choice("nemesis", None, (*NEMESES, *own))
+    spec = FaultSpec(
+        nemesis=name,
+        at_s=reader.number("at_s", 1.0, 0.0, scenario.duration_s),
+        for_s=reader.number("for_s", 1.0, 0.1, DURATION_S_MAX),
+        jitter_s=reader.number("jitter_s", 0.0, 0.0, 60.0),
+        target=reader.text("target", "random"),
+        times=reader.integer("times", 1, 1, 100),
+        every_s=reader.number("every_s", 0.0, 0.0, DURATION_S_MAX),
+        **_read_parameters(reader, name),
+    )
+    for error in errors_in(spec, scenario):
+        reader.error(*error)
+    reader.finish()
+    return spec
+
+
+def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, str]]:
+    """Why a fault does not fit a scenario: the key, what is wrong with it, and the remedy."""
+    nodes, lifetime_s, named = scenario.nodes, scenario.archive_lifetime_s, spec.target.split("+")
+    if spec.target not in SYMBOLIC_TARGETS and (not set(named) <= set(nodes) or len(set(named)) < len(named)):
+        allowed = ", ".join((*SYMBOLIC_TARGETS, *nodes))
+        yield "target", f"is {spec.target!r}", f"use one of {allowed}, or several nodes as n1+n2"
+    if len(nodes) < NODES_FOR[spec.shape]:
+        yield "shape", f"is {spec.shape!r}", f"that takes {NODES_FOR[spec.shape]} nodes or more"
+    if spec.shape == "ring" and spec.target != "all":
+        yield "target", f"is {spec.target!r}", 'a ring is of all nodes: use target = "all"'
+    if spec.target == "all" and not declaration(spec.nemesis).may_hit_all and spec.shape != "ring":
+        able = ", ".join(each.name for each in _ALL if each.may_hit_all)
+        yield "target", "is 'all'", f"only {able} can hit all; name a node or use random"
+    if spec.drop_share + spec.double_share + spec.overtake_share + spec.alter_share > 1:
+        yield "drop_share", "is too much", "the shares of the frames of a mangled link add up to 1 at most"
+    if spec.nemesis in ARCHIVE_NEMESES and lifetime_s is None:
+        yield "nemesis", f"is {spec.nemesis}", 'it breaks the connection to an S3 archive: set [archive] kind = "s3"'
+    if "late_s" in declaration(spec.nemesis).parameters and lifetime_s is not None and spec.late_s >= lifetime_s:
+        remedy = f"archive.request_lifetime_s is {lifetime_s:g}, and the archive refuses what is older: use less"
+        yield "late_s", f"is {spec.late_s:g}", remedy
+    if spec.times > 1 and spec.every_s < spec.for_s + 2 * spec.jitter_s:
+        yield "every_s", f"is {spec.every_s:g}", "injections would overlap: use for_s + 2 jitter_s or more"
+    if spec.ends_s > scenario.duration_s:
+        yield "at_s", f"is {spec.at_s:g}", f"it may last until {spec.ends_s:g} s, the load {scenario.duration_s:g} s"
+
+
+def fault_table(spec: FaultSpec) -> dict[str, object]:
+    """The entry of `[[faults]]` for this fault, without defaults."""
+    nemesis = declaration(spec.nemesis)
+    return {
+        each.name: getattr(spec, each.name)
+        for each in fields(FaultSpec)
+        if each not in _PARAMETERS or each.name in nemesis.parameters
+        if each.name in ("target", *nemesis.defaults) or getattr(spec, each.name) != each.default
+    }
+
+
+def _read_parameters(reader: TableReader, name: str) -> dict[str, Any]:
+    nemesis = declaration(name)
+    values: dict[str, Any] = {}
+    for parameter in _PARAMETERS:
+        key = parameter.name
+        if reader.has(key) and key not in nemesis.parameters:
+            able = ", ".join(each.name for each in _ALL if key in each.parameters)
+            reader.error(key, f"does nothing for {name}", f"leave it out; it is for {able}")
+        match nemesis.defaults.get(key, parameter.default):
+            case str(word):
+                values[key] = reader.choice(key, word, parameter.metadata["choices"])
+            case int(count):
+                values[key] = reader.integer(key, count, *parameter.metadata["range"])
+            case float(number):
+                values[key] = reader.number(key, number, *parameter.metadata["range"])
+    return values

@@ -1,0 +1,111 @@
+"""Plans a scenario's faults: which nodes they hit, and when, given a seed. Pure.
+
+Each fault has its own random generator, seeded with the run's seed and the fault's position in the schedule. So adding
+a fault at the end of a file does not change the others.
+"""
+
+import random
+from dataclasses import dataclass
+from typing import Any, Final
+
+from tracegen.core.cluster import Link
+from tracegen.core.nemesis import FaultSpec
+from tracegen.core.scenario import Scenario
+from tracegen.faults.registry import NEMESES, OF_LINKS, PRESETS
+
+PRESET_SKEW_MS: Final = 120_000.0
+
+
+@dataclass(frozen=True)
+class PlannedFault:
+    """One injection. `nodes` is empty if the target is known only at run time (the coordinator)."""
+
+    name: str
+    spec: FaultSpec
+    nodes: tuple[str, ...]
+    links: tuple[Link, ...]
+    start_s: float
+    end_s: float
+    seed: str
+
+
+def plan(scenario: Scenario, seed: int) -> tuple[PlannedFault, ...]:
+    """All injections of a run, by time."""
+    nodes = scenario.nodes
+    planned = [
+        _injection(spec, place, turn, nodes, seed)
+        for place, spec in enumerate(scenario.faults)
+        for turn in range(spec.times)
+    ]
+    return tuple(sorted(planned, key=lambda fault: (fault.start_s, fault.name)))
+
+
+def _injection(spec: FaultSpec, place: int, turn: int, nodes: tuple[str, ...], seed: int) -> PlannedFault:
+    schedule = random.Random(f"{seed}/fault/{place}")
+    offset = schedule.randrange(len(nodes))
+    own_seed = f"{seed}/fault/{place}/{turn}"
+    draw = random.Random(own_seed)
+    start_s = max(0.0, spec.at_s + turn * spec.every_s + draw.uniform(-spec.jitter_s, spec.jitter_s))
+    hit = targets(spec, nodes, draw, (offset + turn) % len(nodes))
+    return PlannedFault(
+        name=f"{spec.nemesis}-{place + 1}" + (f".{turn + 1}" if spec.times > 1 else ""),
+        spec=spec,
+        nodes=hit,
+        links=links(spec, hit, nodes),
+        start_s=start_s,
+        end_s=start_s + spec.for_s,
+        seed=own_seed,
+    )
+
+
+def draw_spec(preset: str, rng: random.Random, for_s: float) -> FaultSpec:
+    """A preset with random parameters, which lasts for about `for_s`."""
+    name, target, shape = PRESETS[preset]
+    drawn: dict[str, Any] = {
+        "period_s": max(for_s / 5, 0.05),
+        "how": rng.choice(("reset", "stall")),
+        "direction": rng.choice(("out", "in")),
+        "skew_ms": rng.choice((PRESET_SKEW_MS, -PRESET_SKEW_MS)),
+        "free_bytes": 0,
+        **NEMESES[name].defaults,
+    }
+    parameters = {key: value for key, value in drawn.items() if key in NEMESES[name].parameters}
+    return FaultSpec(name, 0.0, round(for_s * rng.uniform(0.75, 1.25), 2), target=target, shape=shape, **parameters)
+
+
+def targets(spec: FaultSpec, nodes: tuple[str, ...], draw: random.Random, turn: int) -> tuple[str, ...]:
+    """The nodes that a fault hits. `turn` is the index of the node for the target `next`."""
+    match spec.target:
+        case "random":
+            return (draw.choice(nodes),)
+        case "next":
+            return (nodes[turn],)
+        case "minority":
+            return tuple(sorted(draw.sample(nodes, max(1, (len(nodes) - 1) // 2))))
+        case "all":
+            return nodes
+        case "coordinator":
+            return ()
+        case some:
+            return tuple(some.split("+"))
+
+
+def links(spec: FaultSpec, hit: tuple[str, ...], nodes: tuple[str, ...]) -> tuple[Link, ...]:
+    """The links that a fault on these nodes affects: those across the cut, or all if every node is hit."""
+    if spec.nemesis not in OF_LINKS:
+        return ()
+    if spec.shape == "ring":
+        apart = [(a, b) for at, a in enumerate(nodes) for b in nodes[at + 2 :] if (a, b) != (nodes[0], nodes[-1])]
+        return tuple(apart) + tuple((b, a) for a, b in apart)
+    if spec.shape == "bridge":
+        others = [node for node in nodes if node not in hit]
+        half = len(others) // 2
+        across = [(a, b) for a in others[:half] for b in others[half:]]
+        return tuple(across) + tuple((b, a) for a, b in across)
+    if spec.target == "all":
+        return tuple((a, b) for a in nodes for b in nodes if a != b)
+    out = tuple((a, b) for a in nodes for b in nodes if a in hit and b not in hit)
+    into = tuple((b, a) for a, b in out)
+    if "direction" in NEMESES[spec.nemesis].parameters:
+        return out if spec.direction == "out" else into
+    return out + into

@@ -1,0 +1,91 @@
+"""Selects the backend of a run, and refuses a scenario that needs what the backend lacks."""
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from checker.progress import Notify
+from tracegen.backends.cluster import RealCluster, RemoteCluster
+from tracegen.backends.docker.cluster import DockerCluster, MachineCluster
+from tracegen.backends.process import ProcessCluster
+from tracegen.core.calling import call
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import NODES_FOR, Capability
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import System
+from tracegen.faults.registry import OF_LINKS, PRESETS, needs_of
+
+BACKENDS: Final = {"process": "real processes", "docker": "containers", "sim": "simulated nodes"}
+_LACKS: Final[Mapping[str, Collection[Capability]]] = {
+    "process": ProcessCluster.lacks,
+    "docker": MachineCluster.lacks,
+    "sim": (Capability.MEMORY, Capability.PACKET_FILTER),
+}
+
+
+def default_backend(system: System) -> str:
+    """The backend that a plug-in asks for."""
+    return "process" if system.image is None else "docker"
+
+
+def can_do(backend: str, scenario: Scenario) -> bool:
+    """Does the backend support all that the scenario needs?"""
+    return not _unsupported(backend, scenario)
+
+
+def check_backend(name: str, scenario: Scenario | None = None, own_faults: Collection[str] = ()) -> None:
+    """Raises HarnessError if there is no such backend, or if it cannot run the scenario."""
+    if name not in BACKENDS:
+        raise HarnessError(f"--backend is {name!r}; use one of {', '.join(BACKENDS)}")
+    if scenario is not None and (needed := ", ".join(_unsupported(name, scenario, own_faults))):
+        able = [other for other in BACKENDS if can_do(other, scenario)]
+        remedy = f"use --backend {' or '.join(able)}" if able else "no backend can do all of this"
+        source = scenario.path.name or scenario.name
+        raise HarnessError(f"{source} uses {needed}, which {BACKENDS[name]} do not support; {remedy}")
+
+
+async def cluster_on(
+    backend: str,
+    system: System,
+    scenario: Scenario,
+    run_paths: RunPaths,
+    *,
+    keep: bool = False,
+    notify: Notify = lambda _: None,
+) -> RealCluster:
+    """A cluster of real nodes, equipped for the scenario's faults, and not yet started. Raises HarnessError."""
+    check_backend(backend, scenario, system.own_faults())
+    await call(system.configure, scenario, backend, run_paths, notify, timeout_s=None)
+    check_presets(system, scenario.rotation.faults if scenario.rotation else ())
+    kind, needs = _cluster_class(backend, system), needs_of(scenario, system.own_faults())
+    for fault, capability in needs.items():
+        if system.running_at:
+            raise HarnessError(f"{fault} needs nodes that the harness starts; give {system.name} a fault of its own")
+        if capability in kind.lacks:
+            raise HarnessError(f"{fault} needs {capability.value}; give {system.name} a `container.machine_image`")
+    return kind(system, run_paths, set(needs.values()), keep=keep)
+
+
+def check_presets(system: System, names: Collection[str]) -> None:
+    """Raises HarnessError if one of these faults does not exist, or if the system has too few nodes for it."""
+    own = system.own_faults()
+    for name in (name for name in names if name not in own):
+        if (preset := PRESETS.get(name)) is None:
+            raise HarnessError(f"there is no fault {name!r}; use some of {', '.join({**PRESETS, **own})}")
+        count = len(system.nodes) + (len(system.helpers) if preset.shape == "split" else 0)
+        least = max(NODES_FOR[preset.shape], 2 if preset.nemesis in OF_LINKS else 1)
+        if count < least:
+            raise HarnessError(f"{name} needs {least} nodes, and {system.name} has {count}")
+
+
+def _cluster_class(backend: str, system: System) -> type[RealCluster]:
+    if system.running_at:
+        return RemoteCluster
+    if backend == "process":
+        return ProcessCluster
+    return MachineCluster if system.container.machine_image else DockerCluster
+
+
+def _unsupported(backend: str, scenario: Scenario, own_faults: Collection[str] = ()) -> list[str]:
+    faults = [name for name, needs in needs_of(scenario, own_faults).items() if needs in _LACKS[backend]]
+    return [*faults, *scenario.unsupported_on(backend)]

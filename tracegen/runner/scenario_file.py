@@ -1,0 +1,115 @@
+"""Reads and writes scenarios as TOML. A file is fully validated before anything starts, and all errors are listed."""
+
+import tomllib
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import asdict, is_dataclass, replace
+from pathlib import Path
+from typing import Final, TypeVar
+
+from tracegen.core.errors import ScenarioError, redacted
+from tracegen.core.reading import TableReader
+from tracegen.core.scenario import DURATION_S_MAX, Rotation, Scenario
+from tracegen.faults.registry import PRESETS, fault_table, read_fault
+
+ROTATION_MAX: Final = 100
+S = TypeVar("S", bound=Scenario)
+
+
+def read_toml(path: Path) -> dict[str, object]:
+    """The content of a scenario file. Raises ScenarioError."""
+    try:
+        return tomllib.loads(path.read_text(encoding="utf-8"))
+    except (OSError, UnicodeDecodeError) as error:
+        raise ScenarioError(f"{path}: cannot be read: {error}") from error
+    except tomllib.TOMLDecodeError as error:
+        raise ScenarioError(f"{path}: is not TOML: {error}") from error
+
+
+def parse_scenario(
+    table: Mapping[str, object],
+    path: Path,
+    read_tables: Callable[[TableReader, Scenario], S],
+    own_faults: Collection[str] = (),
+) -> S:
+    """Validate a scenario, whose system has `read_tables` for cluster and load. Raises ScenarioError."""
+    errors: list[str] = []
+    reader = TableReader(table, "", errors)
+    common = Scenario(
+        name=reader.text("name"),
+        says=reader.text("says"),
+        group=reader.text("group", "more"),
+        duration_s=reader.number("duration_s", 10.0, 0.0 if reader.has("rotation") else 1.0, DURATION_S_MAX),
+        seed=reader.integer("seed", 1, 0, 2**32),
+        path=path,
+    )
+    scenario = read_tables(reader, common)
+    faults = tuple(read_fault(entry, scenario, own_faults) for entry in reader.tables("faults"))
+    rotation = _read_rotation(reader.table("rotation"), own_faults) if reader.has("rotation") else None
+    if faults and rotation:
+        reader.error("rotation", "would heal the [[faults]]", "use only one of them")
+    reader.finish(also_known=("system", "options"))  # they have selected `read_tables`
+    if errors:
+        raise ScenarioError("\n".join(f"{path}: {error}" for error in errors))
+    return replace(scenario, faults=faults, rotation=rotation)
+
+
+def _read_rotation(reader: TableReader, own_faults: Collection[str]) -> Rotation:
+    faults = reader.choices("faults", (*PRESETS, *own_faults), ROTATION_MAX)
+    rotation = Rotation(tuple(faults), reader.number("for_s", Rotation.for_s, 0.1, DURATION_S_MAX))
+    reader.finish()
+    return rotation
+
+
+def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:
+    """The text of the file, without secrets. `preface` has the lines of a comment at the top."""
+    content = {
+        "name": scenario.name,
+        "group": scenario.group or "more",
+        "says": scenario.says or scenario.name,
+        "duration_s": scenario.duration_s,
+        "seed": scenario.seed,
+        "system": scenario.system,
+        "options": {name: redacted(value, scenario.options) for name, value in scenario.options.items()},
+        **scenario.tables(),
+        "rotation": asdict(scenario.rotation) if scenario.rotation else {},
+    }
+    lines = [f"# {line}".rstrip() for line in preface]
+    tables = []
+    for name, value in content.items():
+        if value in ("", {}, []):
+            continue
+        if isinstance(value, dict):
+            tables += ["", f"[{name}]", *_pairs(value)]
+        elif isinstance(value, list):
+            lines += ["", f"{name} = [", *(f"  {_value(each)}," for each in value), "]"]
+        else:
+            lines += _pairs({name: value})
+    for fault in scenario.faults:
+        tables += ["", "[[faults]]", *_pairs(fault_table(fault))]
+    return "\n".join(lines + tables) + "\n"
+
+
+def _pairs(values: Mapping[str, object]) -> list[str]:
+    return [f"{name if name.isidentifier() else _value(name)} = {_value(value)}" for name, value in values.items()]
+
+
+def _value(value: object) -> str:
+    match value:
+        case bool():
+            return str(value).lower()
+        case int() | float():
+            return repr(value)
+        case str():
+            return '"' + "".join(_escaped(character) for character in value) + '"'
+        case Mapping():
+            return "{ " + ", ".join(_pairs(value)) + " }"
+        case tuple() | list():
+            return "[" + ", ".join(_value(inner) for inner in value) + "]"
+    assert is_dataclass(value), f"{value!r} cannot be part of a scenario"
+    return _value(vars(value))
+
+
+def _escaped(character: str) -> str:
+    if character in '"\\':
+        return "\\" + character
+    return character if character.isprintable() else f"\\U{ord(character):08x}"

@@ -1,0 +1,222 @@
+"""When the faults of a run are injected, when its load ends, and whether that makes the run adequate as evidence.
+
+If a fault had no effect, or was injected while clients were idle, a broken system could pass. Such a run is never
+accepted.
+"""
+
+import asyncio
+import itertools
+import random
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Coroutine, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from checker.history import Fault
+from tracegen.core.cluster import PluginCluster
+from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.nemesis import FaultSpec
+from tracegen.core.scenario import Scenario
+from tracegen.core.system import System
+from tracegen.core.workload import RunContext, Workload
+from tracegen.faults.inject import PluginFault, inject
+from tracegen.faults.schedule import PlannedFault, draw_spec, plan, targets
+from tracegen.faults.timetable import ElasticTimetable, Timetable
+from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, reasons_against
+
+ATTEMPTS: Final = 4
+"""How often a rotation tries a kind of fault before it gives up on seeing its effect."""
+COORDINATOR_TIMEOUT_S: Final = 1.0
+POLL_S: Final = 0.02
+
+
+class Schedule(ABC):
+    """Create it when the load begins. `active` describes the faults in progress; `problems` are failures to heal."""
+
+    def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
+        self._system = system
+        self._scenario = scenario
+        self._context = context
+        self._workloads = workloads
+        self.timetable = Timetable()
+        self.active: dict[str, str] = {}
+        self.problems: list[str] = []
+
+    @abstractmethod
+    def injections(self) -> list[Coroutine[Any, Any, None]]:
+        """The work that injects and heals all faults. It runs concurrently with the load."""
+
+    @abstractmethod
+    async def end_load(self) -> float:
+        """Wait until all faults are healed and the load's end is decided. Returns the seconds left until then."""
+
+    @abstractmethod
+    def inadequacies(self) -> list[str]:
+        """Why the run is no evidence."""
+
+    @property
+    def duration_s(self) -> float:
+        """How long the load lasts, with the delays so far."""
+        return round(self._scenario.duration_s + round(self.timetable.delay_s, 1), 6)
+
+    def count_overlaps(self) -> None:
+        """Count the operations during each fault. Only when the load is over are all of them recorded."""
+        faults, overlapping = self._context.faults, self._context.recorder.overlapping
+        faults[:] = [
+            replace(each, overlapping=overlapping(each.start_us, each.end_us or 0) if each.took_effect else 0)
+            for each in sorted(faults, key=lambda each: (each.start_us, each.name))
+        ]
+
+    async def _inject(self, fault: PlannedFault) -> Fault:
+        system, context, own = self._system, self._context, None
+        if function := system.own_faults().get(fault.spec.nemesis):
+            own = partial(
+                PluginFault,
+                function=function,
+                recorder=context.recorder,
+                timeout_s=system.ready_s,
+                notify=context.notify,
+            )
+        timeout_s = self.timetable.timeout_s(COORDINATOR_TIMEOUT_S)
+        injected, problem = await inject(
+            fault,
+            context.cluster,
+            context.recorder,
+            partial(system.coordinator, self._scenario, context.cluster, timeout_s),
+            lambda text: self.active.update({fault.name: text}),
+            self.timetable,
+            own,
+        )
+        self.active.pop(fault.name, None)
+        context.faults.append(replace(injected, detail=redacted(injected.detail, system.options)))
+        if problem is not None and not system.exits_cleanly:
+            raise HarnessError(problem)  # it has not promised that its nodes start
+        if problem is not None:
+            self.problems.append(problem)
+        return injected
+
+    async def _until_recovered(self) -> None:
+        for workload in self._workloads:
+            await workload.until_recovered()
+
+    def _has_enough_load(self) -> bool:
+        return all(workload.has_enough_load() for workload in self._workloads)
+
+
+class PlannedSchedule(Schedule):
+    """The scenario's `[[faults]]`, which may overlap. Each injection must take effect under load."""
+
+    def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
+        super().__init__(system, scenario, context, workloads)
+        self._planned = plan(scenario, scenario.seed)
+        self._healed = asyncio.Semaphore(0)
+        self._is_real_time = isinstance(context.cluster, PluginCluster)
+        # a scripted write and a fault in the middle of it would wait for each other
+        would_deadlock = scenario.is_scripted and any(fault.when == "mid_write" for fault in scenario.faults)
+        if self._is_real_time and not would_deadlock:
+            self.timetable = ElasticTimetable(
+                self._planned,
+                operations=lambda: context.recorder.operations,
+                overlapping_min=0 if scenario.is_scripted else OVERLAPPING_MIN,
+                until_connected=self._until_recovered,
+                has_enough_load=self._has_enough_load,
+            )
+
+    def injections(self) -> list[Coroutine[Any, Any, None]]:
+        async def one(fault: PlannedFault) -> None:
+            await self._inject(fault)
+            self._healed.release()
+
+        return [one(fault) for fault in self._planned]
+
+    async def end_load(self) -> float:
+        for _ in self._planned:
+            await self._healed.acquire()
+        await self.timetable.end_load(self._scenario.duration_s)
+        return max(0.0, -self.timetable.overdue_s(self._scenario.duration_s))
+
+    def inadequacies(self) -> list[str]:
+        recorder, is_scripted = self._context.recorder, self._scenario.is_scripted
+        evidence = Evidence(
+            injections=tuple(self._context.faults),
+            outcomes=recorder.outcomes,
+            writes_acknowledged=recorder.writes_acknowledged,
+            operations_min=1 if is_scripted else OPERATIONS_MIN,
+            overlapping_min=OVERLAPPING_MIN if self._is_real_time and not is_scripted else 1,
+        )
+        return reasons_against(evidence)
+
+    def _has_enough_load(self) -> bool:
+        has_operations = self._context.recorder.outcomes["ok"] >= OPERATIONS_MIN
+        return self._scenario.is_scripted or (has_operations and super()._has_enough_load())
+
+
+class RotatingSchedule(Schedule):
+    """The scenario's `[rotation]`: one fault at a time, until time and load suffice. Each kind must take effect."""
+
+    def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
+        super().__init__(system, scenario, context, workloads)
+        assert scenario.rotation is not None and isinstance(context.cluster, PluginCluster)
+        self._rotation = scenario.rotation
+        self._cluster = context.cluster
+        self._attempts: Counter[str] = Counter()
+        self._ineffective = dict.fromkeys(self._rotation.faults, "")
+        """The kinds that have not taken effect so far, with what their last probe saw."""
+        self._is_done = asyncio.Event()
+        self.timetable = Timetable(extends_load=True)
+
+    def injections(self) -> list[Coroutine[Any, Any, None]]:
+        return [self._rotate()]
+
+    async def end_load(self) -> float:
+        await self._is_done.wait()
+        while not self._is_over():  # noqa: ASYNC110 # clients count without signalling
+            await asyncio.sleep(POLL_S)
+        await self.timetable.end_load(self._scenario.duration_s)
+        return 0.0
+
+    def inadequacies(self) -> list[str]:
+        return [f"{kind} never took effect: {detail}" for kind, detail in self._ineffective.items()]
+
+    async def _rotate(self) -> None:
+        await self._until_recovered()
+        for kind in self._kinds():
+            await self._cluster.repair()
+            injected = await self._inject(await self._draw(kind))
+            self._attempts[kind] += 1
+            if injected.took_effect:
+                self._ineffective.pop(kind, None)
+            elif kind in self._ineffective:
+                self._ineffective[kind] = injected.detail
+            await self._cluster.repair()
+            await self._until_recovered()
+        self._is_done.set()
+
+    def _kinds(self) -> Iterator[str]:
+        """The kinds in turn until the load may end, and then those that have not taken effect yet."""
+        yield from itertools.takewhile(lambda _: not self._is_over(), itertools.cycle(self._rotation.faults))
+        for kind in self._rotation.faults:
+            while kind in self._ineffective and self._attempts[kind] < ATTEMPTS:
+                yield kind
+
+    async def _draw(self, kind: str) -> PlannedFault:
+        """The next injection. Every other one on a single node hits the leader."""
+        number, is_own = self._attempts.total() + 1, kind in self._system.own_faults()
+        rng = random.Random(seed := f"{self._scenario.seed}/fault/{number}")
+        spec = FaultSpec(kind, 0.0, self._rotation.for_s) if is_own else draw_spec(kind, rng, self._rotation.for_s)
+        nodes = targets(spec, self._cluster.nodes, rng, 0)
+        if not is_own and (spec.target, spec.shape) == ("random", "split") and self._attempts[kind] % 2 == 0:
+            with suppress(HarnessError):  # it has none, or there is an election
+                nodes = (await self._system.coordinator(self._scenario, self._cluster, COORDINATOR_TIMEOUT_S),)
+        return PlannedFault(f"{kind}-{number}", spec, nodes, (), 0.0, spec.for_s, seed)
+
+    async def _until_recovered(self) -> None:
+        await super()._until_recovered()
+        await asyncio.sleep(self._rotation.for_s / 2)
+
+    def _is_over(self) -> bool:
+        return self.timetable.overdue_s(self._scenario.duration_s) >= 0 and self._has_enough_load()

@@ -1,0 +1,540 @@
+"""Amberio's tables of a scenario file: `[cluster]`, `[archive]`, and `[workload]` or `operations`.
+
+`[archive]` uses the same names as the nodes' configuration. The scenarios in `tracegen/scenarios` are all of this kind.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Final
+
+from checker.resources import package_directory
+from tracegen.core.errors import ScenarioError
+from tracegen.core.nemesis import Capability
+from tracegen.core.reading import TableReader
+from tracegen.core.scenario import Scenario
+from tracegen.faults.registry import needs_of
+from tracegen.runner.scenario_file import parse_scenario, read_toml
+from tracegen.systems.amberio import operations
+from tracegen.systems.amberio.codes import read_code
+from tracegen.systems.amberio.operations import Listed
+
+KINDS: Final = ("none", "s3", "directory")
+MODES: Final = ("none", "write_through", "write_back")
+BYTES_MAX: Final = 2**50
+RULES_MAX: Final = 64
+HOLDS_MAX: Final = 1000
+REQUEST_LIFETIME_S_MAX: Final = 900.0
+"""S3 accepts a request for this long after it was signed."""
+REFUSED_AGAIN_S: Final = 2.0
+"""How soon nodes retry what the archive refused. The audit at the end of a run waits for it."""
+OF_THE_HARNESS: Final = ("archive_type", "s3", "directory", "key_prefix")
+"""Keys of the nodes' configuration that the harness sets itself."""
+
+IMPORT_PAGE: Final = 4
+"""How many objects nodes import at a time: few, so that clients come upon those that are not imported yet."""
+KEY_PREFIX: Final = "cluster/"
+"""The prefix of all keys in the archive. Nodes must not assume that the whole bucket is theirs."""
+
+Knob = str | int | float | bool
+
+
+@dataclass(frozen=True)
+class ModeRule:
+    """Paths that begin with `prefix` have `mode`. If several rules match, the longest prefix wins."""
+
+    prefix: str
+    mode: str
+
+
+@dataclass(frozen=True)
+class ArchiveShape:
+    """`mode` applies to all paths that match no rule.
+
+    - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
+    - `evict_above_bytes`: the size of a node's parts above which it evicts some. 0: the server's default.
+    - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
+      and the archive refuses older requests, as S3 does by their signature.
+    - `holds`: how many keys have an object in the archive from before the cluster, which then imports them.
+    - `settings`: further options for the section `archive` of the nodes' configuration, passed on unchanged.
+    """
+
+    kind: str = "none"
+    mode: str = "none"
+    rules: tuple[ModeRule, ...] = ()
+    lag_bytes_max: int = 0
+    evict_above_bytes: int = 0
+    request_lifetime_s: float = 5.0
+    holds: int = 0
+    settings: Mapping[str, Knob] = field(default_factory=dict)
+
+    @property
+    def is_there(self) -> bool:
+        return self.kind != "none"
+
+    def mode_of(self, path: str) -> str:
+        """The archive mode of this path."""
+        matching = [rule for rule in self.rules if path.startswith(rule.prefix)]
+        return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
+
+    def node_config(self, place: Mapping[str, object]) -> dict[str, object]:
+        """The section `archive` of a node's configuration; `place` has the archive's address as the node reaches it."""
+        config: dict[str, object] = {"archive_type": self.kind, "mode": self.mode, "key_prefix": KEY_PREFIX, **place}
+        if self.rules:
+            config["rules"] = [{"prefix": rule.prefix, "mode": rule.mode} for rule in self.rules]
+        if self.lag_bytes_max:
+            config["lag_bytes_max"] = self.lag_bytes_max
+        if self.evict_above_bytes:
+            config["evict_above_bytes"] = self.evict_above_bytes
+        times = {"request_lifetime_s": self.request_lifetime_s, "refused_again_s": REFUSED_AGAIN_S}
+        return config | times | dict(self.settings)
+
+    def sections(self, place: Mapping[str, object]) -> dict[str, object]:
+        """All sections of a node's configuration that are about the archive."""
+        scan = {"enabled": self.holds > 0, "page_size": IMPORT_PAGE}
+        return {"archive": self.node_config(place), "init_scan": scan}
+
+
+NO_ARCHIVE: Final = ArchiveShape()
+
+
+def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
+    """Read the section `[archive]`. The reader collects errors. All keys of the scenario begin with `key_prefix`."""
+    usual = ArchiveShape()
+    kind = reader.choice("kind", usual.kind, KINDS)
+    if kind == "none":
+        for key in reader.keys:
+            if key != "kind":
+                reader.error(key, "does nothing without an archive", 'leave it out, or use kind = "s3"')
+        return NO_ARCHIVE
+    rules = tuple(_rule(entry, key_prefix) for entry in reader.tables("rules"))
+    if len(rules) > RULES_MAX:
+        reader.error("rules", f"has {len(rules)} rules", f"use {RULES_MAX} at most")
+    mode = reader.choice("mode", "none" if rules else None, MODES)
+    is_set = reader.has("mode") or rules
+    if is_set and mode == "none" and all(rule.mode == "none" for rule in rules):
+        reader.error("mode", "is 'none'", "nothing would go to the archive: use write_through or write_back, or a rule")
+    shape = ArchiveShape(
+        kind=kind,
+        mode=mode,
+        rules=rules,
+        lag_bytes_max=reader.integer("lag_bytes_max", usual.lag_bytes_max, 0, BYTES_MAX),
+        evict_above_bytes=reader.integer("evict_above_bytes", usual.evict_above_bytes, 0, BYTES_MAX),
+        request_lifetime_s=reader.number("request_lifetime_s", usual.request_lifetime_s, 0.1, REQUEST_LIFETIME_S_MAX),
+        holds=reader.integer("holds", usual.holds, 0, HOLDS_MAX),
+        settings=_settings(reader.table("settings")),
+    )
+    reader.finish()
+    return shape
+
+
+def _rule(reader: TableReader, key_prefix: str) -> ModeRule:
+    prefix = reader.text("prefix")
+    if prefix and not prefix.startswith(key_prefix) and not key_prefix.startswith(prefix):
+        reader.error("prefix", f"is {prefix!r}", f"no key begins so: they all begin with {key_prefix!r}")
+    rule = ModeRule(prefix, reader.choice("mode", None, MODES))
+    reader.finish()
+    return rule
+
+
+_NAME: Final = re.compile("[a-z][a-z0-9_]*")
+_FIELDS: Final = ("mode", "rules", "lag_bytes_max", "evict_above_bytes", "request_lifetime_s", "holds")
+
+
+def _settings(reader: TableReader) -> dict[str, Knob]:
+    """Server options that the harness does not know. The server checks them when it starts."""
+    found: dict[str, Knob] = {}
+    for key in reader.keys:
+        if key in _FIELDS:
+            reader.error(key, "has a key of its own", f"set {key} in [archive]")
+        elif key in OF_THE_HARNESS:
+            reader.error(key, "is set by the harness", "leave it out; use archive.kind")
+        elif not _NAME.fullmatch(key):
+            reader.error(key, "is no name of a setting", "use lower-case letters, digits and _")
+        else:
+            found[key] = reader.knob(key)
+    return found
+
+
+SCENARIOS: Final = package_directory("tracegen") / "scenarios"
+APIS: Final = tuple(operations.KINDS_OF)
+VERSIONING: Final = ("off", "enabled", "suspended")
+DRILLS: Final = (
+    *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
+    *("archive_operator", "logged_buckets", "repairs"),
+)
+NODES_MAX: Final = 16
+DISKS_MAX: Final = 4
+KEYS_MAX: Final = 1000  # one page of a listing can hold them all
+FOLDER_EVERY: Final = 4
+"""One in this many keys continues the one before it."""
+SIZE_BYTES_MAX: Final = operations.SIZE_BYTES_MAX
+KEPT_S: Final = 24 * 3600.0
+PARTS_EVERY_S_MIN: Final = 0.05
+SLOTS_MAX: Final = 65_536
+_INSPECTING_STEPS: Final = ("emptied", "only", "weigh slots", "note parts", "audit", "find copies")
+_NOT_USED_ON: Final = {
+    "process": {Capability.FILLABLE_DISK, Capability.SLOW_DISK, Capability.CLOCK},
+    "docker": {Capability.SLOW_DISK},
+}
+"""These scenarios expect a disk to report that it is full, waits in virtual time, and the image's libfaketime."""
+
+
+@dataclass(frozen=True)
+class ClusterShape:
+    """The cluster of a scenario.
+
+    - `heal_every_s`: the pause between a node's searches for heads that it has missed; 0: it never searches.
+    - `disks_per_node`: if a node has several disks, a disk fault affects only one of them.
+    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk, and parts are not looked for.
+    - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
+    - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
+    - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
+      them; 0: they are kept.
+    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
+      clients send and take bodies slowly, or hang up midway. Only in the simulator.
+    - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
+    - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
+      The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
+    - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
+      are no members at first.
+    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
+      `later_code`, so that bodies are converted; that only in the simulator.
+    - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
+      With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
+    """
+
+    nodes: int = 3
+    factor: int = 3
+    min_write_replicas: int = 2
+    heal_every_s: float = 1.0
+    disks_per_node: int = 1
+    parts_grace_s: float = 0.0
+    tombstone_grace_s: float = 0.0
+    slots: int = 0
+    limits: str = "usual"
+    racks: int = 0
+    drill: str = "none"
+    apis: str = "one"
+    spares: int = 0
+    changes: str = "none"
+    engine: str = "sqlite"
+    code: str = "none"
+    later_code: str = "same"
+
+    def rack_of(self, node: str) -> str:
+        """A rack has the name of its first node."""
+        return self.node_ids[self.node_ids.index(node) % (self.racks or self.nodes)]
+
+    @property
+    def parts_every_s(self) -> float:
+        """How often a node looks for parts to collect."""
+        return max(self.parts_grace_s / 2, PARTS_EVERY_S_MIN)
+
+    @property
+    def tombstones(self) -> tuple[float, float]:
+        """The least age of tombstones that are collected, and how often a node looks for them, in seconds."""
+        return (self.tombstone_grace_s, self.tombstone_grace_s / 4) if self.tombstone_grace_s else (KEPT_S, KEPT_S)
+
+    @property
+    def founders(self) -> tuple[str, ...]:
+        """The nodes that the cluster is initialised with."""
+        return self.node_ids[: self.nodes - self.spares]
+
+    @property
+    def node_ids(self) -> tuple[str, ...]:
+        return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+
+@dataclass(frozen=True)
+class SizeRange:
+    """Body sizes, uniform from `min_bytes` to `max_bytes`, with the weight of this range among all ranges."""
+
+    weight: float
+    min_bytes: int
+    max_bytes: int
+
+
+@dataclass(frozen=True)
+class LoadShape:
+    """The clients' load. `mix` has the weight of each kind of operation; `hot_share` of them go to the `hot_keys`.
+
+    In a closed loop, a client waits for each answer and then thinks, for `think_ms` on average. In an open loop,
+    operations arrive at `rate_per_s` over all clients, however slow the answers are. `roam` is the share of operations
+    that a client sends to a node other than its own. Each attempt has the time-out `deadline_s`; an unknown outcome is
+    retried at most `retries` times.
+
+    Clients use the `api` native, or s3 with one bucket, whose `versioning` is off, enabled or suspended. `parts_max` is
+    the largest number of parts in a multipart upload. `repeat_share` of the puts send bytes that were written before,
+    to any key.
+
+    `wait_max_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
+    (`tracegen/systems/amberio/unnoticed.py`). 0: no such check.
+
+    `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
+    """
+
+    api: str = "native"
+    versioning: str = "off"
+    encryption: str = "off"
+    """The default of the bucket: off, or AES256."""
+    clients_per_node: int = 3
+    loop: str = "closed"
+    rate_per_s: float = 200.0
+    think_ms: float = 10.0
+    keys: int = 40
+    hot_keys: int = 4
+    hot_share: float = 0.4
+    roam: float = 0.2
+    deadline_s: float = 0.7
+    retries: int = 2
+    wait_max_s: float = 0.0
+    settings_every_s: float = 0.0
+    mix: Mapping[str, float] = field(default_factory=lambda: {"put": 40.0, "get": 50.0, "delete": 4.0, "list": 1.0})
+    parts_max: int = 1
+    repeat_share: float = 0.0
+    sizes: tuple[SizeRange, ...] = (SizeRange(95, 16, 2000), SizeRange(5, 66_000, 200_000))
+
+    @property
+    def key_names(self) -> tuple[str, ...]:
+        """All keys, the hot ones first. Some continue the key before them, like the objects in a folder."""
+        return tuple(
+            f"k{number - 1:03}/{number}" if number % FOLDER_EVERY == FOLDER_EVERY - 1 else f"k{number:03}"
+            for number in range(self.keys)
+        )
+
+
+@dataclass(frozen=True)
+class AmberioScenario(Scenario):
+    """A scenario. If `operations` lists the clients' load, the workload only has their API and time-outs."""
+
+    cluster: ClusterShape = field(default_factory=ClusterShape)
+    workload: LoadShape = field(default_factory=LoadShape)
+    operations: tuple[Listed, ...] = ()
+    prefix: str = ""
+    archive: ArchiveShape = NO_ARCHIVE
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "nodes", self.cluster.node_ids)
+
+    @property
+    def is_scripted(self) -> bool:
+        return bool(self.operations)
+
+    @property
+    def archive_lifetime_s(self) -> float | None:
+        return self.archive.request_lifetime_s if self.archive.kind == "s3" else None
+
+    def tables(self) -> dict[str, object]:
+        load = _without_defaults(self.workload, LoadShape(), "deadline_s")
+        if {"keys", "hot_keys", "hot_share"} & load.keys():  # their defaults depend on each other
+            load |= {name: getattr(self.workload, name) for name in ("keys", "hot_keys", "hot_share")}
+        return {
+            "prefix": self.prefix,
+            "operations": list(_operation_tables(self.operations)),
+            "cluster": asdict(self.cluster),
+            "archive": _without_defaults(self.archive, NO_ARCHIVE, "mode") if self.archive.is_there else {},
+            "workload": {name: value for name, value in load.items() if name in OF_LISTED or not self.operations},
+        }
+
+    def unsupported_on(self, backend: str) -> Iterator[str]:
+        shape, is_real = self.cluster, backend != "sim"
+        yield from (name for name, needs in needs_of(self).items() if needs in _NOT_USED_ON.get(backend, ()))
+        unsupported = {
+            "gRPC": shape.apis == "mixed" and not is_real,
+            "access keys": shape.apis == "iam" and backend == "docker",
+            "the Iceberg catalog": shape.drill == "catalog" and backend == "docker",  # the image has no extras
+            "small limits": shape.limits == "small" and is_real,
+            "a later code": shape.later_code != "same" and is_real,
+            "a feature's workload": shape.drill not in ("none", "catalog") and is_real,
+            "steps that inspect nodes": is_real and any(step in shape.changes for step in _INSPECTING_STEPS),
+        }
+        yield from (what for what, is_used in unsupported.items() if is_used)
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        """All keys that clients use, the most used first."""
+        names = operations.keys(self.operations) if self.operations else self.workload.key_names
+        return tuple(self.key_prefix + name for name in names)
+
+    @property
+    def key_prefix(self) -> str:
+        """The prefix of all keys: the scenario's name and a slash by default."""
+        return self.prefix or f"{self.name}/"
+
+    @property
+    def bucket(self) -> str:
+        """The bucket of S3 clients: the part of the key prefix before its first slash."""
+        return self.key_prefix.partition("/")[0]
+
+
+def names() -> list[str]:
+    """The scenarios that come with the harness, by group and name."""
+    found = [load(path) for path in SCENARIOS.glob("*/*.toml")]
+    return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
+
+
+def scenario_path(name_or_path: str) -> Path:
+    """The file with this path, or of the scenario with this name. Raises ScenarioError if there is none."""
+    path = Path(name_or_path)
+    if path.suffix == ".toml":
+        if not path.is_file():
+            raise ScenarioError(f"{path}: no such file")
+        return path
+    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
+    if name_or_path not in files:
+        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(names())}")
+    return files[name_or_path]
+
+
+def find(name_or_path: str) -> AmberioScenario:
+    """The scenario with this name, or in this file. Raises ScenarioError."""
+    return load(scenario_path(name_or_path))
+
+
+def load(path: Path) -> AmberioScenario:
+    """Read and validate a file. Raises ScenarioError with one line per error."""
+    return parse(read_toml(path), path)
+
+
+def parse(table: Mapping[str, object], path: Path) -> AmberioScenario:
+    """Validate a whole scenario. Raises ScenarioError with one line per error."""
+    if table.get("system", "amberio") != "amberio" or "rotation" in table or "clients" in table:
+        raise ScenarioError(f"{path}: is for a plug-in's own clients; use `tracegen run` or `tracegen replay`")
+    return parse_scenario(table, path, read_tables)
+
+
+def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
+    """Add Amberio's tables to a scenario. The reader collects errors."""
+    cluster = _cluster(reader.table("cluster"))
+    workload = _workload(reader.table("workload"), is_listed=reader.has("operations"))
+    kinds = operations.KINDS_OF[workload.api]
+    prefix = reader.text("prefix", "-") if reader.has("prefix") else ""
+    archive = read_archive(reader.table("archive"), prefix or f"{common.name}/")
+    scenario = AmberioScenario(
+        **vars(common),
+        cluster=cluster,
+        workload=workload,
+        operations=operations.read_all(reader.tables("operations"), cluster.node_ids, common.duration_s, kinds),
+        prefix=prefix,
+        archive=archive,
+    )
+    if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
+        key = "prefix" if scenario.prefix else "name"
+        reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
+    if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
+        reader.error("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
+    if cluster.drill in DRILLS[1:] and workload.api != "s3":
+        reader.error("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
+    if cluster.drill.startswith("archive") and archive.kind != "s3":
+        reader.error("cluster.drill", f"is {cluster.drill!r}", 'it needs [archive] kind = "s3"')
+    if archive.holds and (wrong := _no_import(scenario)):
+        reader.error("archive.holds", f"is {archive.holds}", wrong)
+    return scenario
+
+
+def _no_import(scenario: AmberioScenario) -> str:
+    """Why clients of this scenario cannot be judged while the cluster imports objects; "" if they can."""
+    if scenario.archive.kind != "s3":
+        return 'the harness only puts objects into an S3: use kind = "s3"'
+    kinds = [each.kind for each in scenario.operations] or scenario.workload.mix
+    if set(kinds) & set(operations.LISTS):
+        return "a list has only what is imported: give a mix without lists"
+    return ""
+
+
+def _cluster(reader: TableReader) -> ClusterShape:
+    nodes = reader.integer("nodes", 3, 1, NODES_MAX)
+    factor = reader.integer("factor", min(3, nodes), 1, NODES_MAX)
+    if factor > nodes:
+        reader.error("factor", f"is {factor}", f"there are {nodes} nodes: use 1 to {nodes}")
+    least = reader.integer("min_write_replicas", factor // 2 + 1, 1, NODES_MAX)
+    if least > factor:
+        reader.error("min_write_replicas", f"is {least}", f"the factor is {factor}: use 1 to {factor}")
+    shape = ClusterShape(
+        nodes,
+        factor,
+        least,
+        heal_every_s=reader.number("heal_every_s", ClusterShape().heal_every_s, 0.0, 3600.0),
+        disks_per_node=reader.integer("disks_per_node", 1, 1, DISKS_MAX),
+        parts_grace_s=reader.number("parts_grace_s", ClusterShape().parts_grace_s, 0.0, 86_400.0),
+        tombstone_grace_s=reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0),
+        slots=reader.integer("slots", 0, 0, SLOTS_MAX),
+        limits=reader.choice("limits", "usual", ("usual", "small")),
+        racks=reader.integer("racks", 0, 0, NODES_MAX),
+        drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
+        spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
+        changes=reader.text("changes", "none"),
+        engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
+        apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
+        code=read_code(reader, "code", "none"),
+        later_code=read_code(reader, "later_code", "same"),
+    )
+    reader.finish()
+    return shape
+
+
+OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "wait_max_s", "settings_every_s")
+"""The fields of a workload that count beside listed operations."""
+_BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
+
+
+def _workload(reader: TableReader, *, is_listed: bool) -> LoadShape:
+    usual = LoadShape()
+    for key in reader.keys if is_listed else ():
+        if key not in OF_LISTED:
+            reader.error(key, "does nothing beside [[operations]]", f"leave it out; {', '.join(OF_LISTED)} counts")
+    keys = reader.integer("keys", usual.keys, 1, KEYS_MAX)
+    hot_keys = reader.integer("hot_keys", min(usual.hot_keys, keys), 0, KEYS_MAX)
+    if hot_keys > keys:
+        reader.error("hot_keys", f"is {hot_keys}", f"there are {keys} keys: use 0 to {keys}")
+    api = reader.choice("api", usual.api, APIS)
+    for key in filter(reader.has, () if api == "s3" else ("versioning", "encryption")):
+        reader.error(key, f"does nothing for {api}", 'leave it out; it is for api = "s3"')
+    workload = LoadShape(
+        api=api,
+        versioning=reader.choice("versioning", usual.versioning, VERSIONING),
+        encryption=reader.choice("encryption", usual.encryption, ("off", "AES256")),
+        clients_per_node=reader.integer("clients_per_node", usual.clients_per_node, 1, 64),
+        loop=reader.choice("loop", usual.loop, ("closed", "open")),
+        rate_per_s=reader.number("rate_per_s", usual.rate_per_s, 0.1, 100_000),
+        think_ms=reader.number("think_ms", usual.think_ms, 0, 60_000),
+        keys=keys,
+        hot_keys=hot_keys,
+        hot_share=reader.number("hot_share", usual.hot_share if hot_keys else 0.0, 0, 1),
+        roam=reader.number("roam", usual.roam, 0, 1),
+        deadline_s=reader.number("deadline_s", usual.deadline_s, 0.05, 60),
+        retries=reader.integer("retries", usual.retries, 0, 10),
+        wait_max_s=reader.number("wait_max_s", usual.wait_max_s, 0, 60),
+        settings_every_s=reader.number("settings_every_s", usual.settings_every_s, 0, 60),
+        mix=reader.weights("mix", operations.KINDS_OF[api], usual.mix),
+        parts_max=reader.integer("parts_max", usual.parts_max, 1, operations.PARTS_MAX),
+        repeat_share=reader.number("repeat_share", usual.repeat_share, 0, 1),
+        sizes=tuple(_size(entry) for entry in reader.tables("sizes")) or usual.sizes,
+    )
+    reader.finish()
+    return workload
+
+
+def _size(reader: TableReader) -> SizeRange:
+    weight = reader.number("weight", 1.0, 0.0, 1e6)
+    low = reader.integer("min_bytes", 0, 0, SIZE_BYTES_MAX)
+    high = reader.integer("max_bytes", max(low, 1024), 0, SIZE_BYTES_MAX)
+    if high < low:
+        reader.error("max_bytes", f"is {high}", f"min_bytes is {low}: use {low} or more")
+    reader.finish()
+    return SizeRange(weight, low, high)
+
+
+def _operation_tables(listed: Sequence[Listed]) -> Iterator[dict[str, object]]:
+    """A client's operation numbers are omitted where they are consecutive."""
+    last: Counter[str] = Counter()
+    for operation in listed:
+        yield _without_defaults(operation, Listed(0, "", "", "", op=last[operation.client] + 1), "at_s")
+        last[operation.client] = operation.op
+
+
+def _without_defaults(written: object, usual: object, always: str) -> dict[str, object]:
+    return {name: value for name, value in vars(written).items() if name == always or value != getattr(usual, name)}

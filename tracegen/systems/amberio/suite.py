@@ -1,0 +1,304 @@
+"""The workloads of an Amberio scenario. Their order matters: final reads repair what they find, for example."""
+
+import random
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice
+from typing import Final, Protocol
+
+import msgspec
+
+from checker.history.amberio import archive
+from checker.history.amberio.archive import ArchiveKeys
+from tracegen.core.calling import together
+from tracegen.core.cluster import Existing, PluginCluster
+from tracegen.core.errors import importing
+from tracegen.core.nemesis import Capability
+from tracegen.core.workload import LoadPhase, RunContext, Workload
+from tracegen.faults.registry import needs_of
+from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
+from tracegen.systems.amberio.archive.audit import audit
+from tracegen.systems.amberio.archive.judge import finalized_early
+from tracegen.systems.amberio.convergence import Held, await_convergence
+from tracegen.systems.amberio.discarded import discarded
+from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vain
+from tracegen.systems.amberio.operations import LISTS, Listed
+from tracegen.systems.amberio.operators import Operators, RemoteOperators
+from tracegen.systems.amberio.probes import until_connected
+from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
+from tracegen.systems.amberio.unnoticed import noticed
+from tracegen.systems.amberio.workload.alive import await_responses, write_everywhere
+from tracegen.systems.amberio.workload.api import api_of
+from tracegen.systems.amberio.workload.client import Client, Shared
+from tracegen.systems.amberio.workload.conversation import talk
+from tracegen.systems.amberio.workload.existing import await_import, existing
+from tracegen.systems.amberio.workload.final import final_reader, read_everything
+from tracegen.systems.amberio.workload.first import FOREVER_US, write_first
+from tracegen.systems.amberio.workload.mix import Script
+from tracegen.systems.amberio.workload.pace import Arrivals, as_listed, think
+from tracegen.systems.amberio.workload.reads import ObjectRecorder
+from tracegen.systems.amberio.workload.revocations import Revocations
+from tracegen.systems.amberio.workload.settings_race import SettingsRace
+
+PROBLEMS_MAX: Final = 20
+_DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
+
+
+class Inspected(Protocol):
+    """A simulated cluster, whose nodes the harness can look into."""
+
+    @property
+    def feature(self) -> Workload | None:
+        """The workload of the feature that its nodes are wired for."""
+
+    @property
+    def operators(self) -> Operators: ...
+
+    def under_way(self) -> list[str]:
+        """The requests that nodes are working on."""
+
+    async def unrepaired(self) -> list[str]:
+        """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
+
+    def flush_traces(self) -> None:
+        """Write the nodes' buffered trace events to their files."""
+
+
+def workloads_of(
+    scenario: AmberioScenario,
+    mutants: Sequence[str],
+    context: RunContext,
+    *,
+    inspected: Inspected | None = None,
+    must_live: bool = False,
+) -> list[Workload]:
+    """With `must_live`, the healed cluster must finish its requests, repair itself and accept new writes in time."""
+    cluster, shape, seed = context.cluster, scenario.cluster, scenario.seed
+    recorder = ObjectRecorder(context.recorder)
+    shared = Shared(seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario))
+    common = scenario, context, shared
+    convergence = Convergence(*common, inspected.flush_traces if inspected else lambda: None)
+    operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
+    workloads = (
+        inspected.feature if inspected else None,
+        SelfRepair(inspected, convergence) if inspected and must_live else None,
+        ObjectClients(*common, mutants),
+        _catalog(scenario, context) if shape.drill == "catalog" else None,
+        operators if shape.changes != "none" else None,
+        SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
+        Revocations(shared, scenario.duration_s) if shape.apis == "iam" else None,
+        FinalWrites(*common) if must_live else None,
+        ArchiveAudit(*common) if scenario.archive.is_there else None,
+        Conversation(*common) if must_live else None,
+        convergence,
+        TombstoneAudit(*common) if must_live else None,
+    )
+    return [each for each in workloads if each is not None]
+
+
+def _catalog(scenario: AmberioScenario, context: RunContext) -> Workload:
+    with importing("iceberg", scenario.name):
+        from tracegen.systems.amberio.features.catalog import CatalogWorkload
+    return CatalogWorkload(context.cluster, str(scenario.seed), lambda: context.recorder.clock.now_us() // 1000)
+
+
+@dataclass
+class _OfScenario(Workload):
+    scenario: AmberioScenario
+    context: RunContext
+    shared: Shared
+
+    @property
+    def is_simulated(self) -> bool:
+        return not isinstance(self.context.cluster, PluginCluster)
+
+    @property
+    def are_clocks_right(self) -> bool:
+        return Capability.CLOCK not in needs_of(self.scenario).values()
+
+
+@dataclass
+class ObjectClients(_OfScenario):
+    """The clients of `[workload]` or `operations`. At the end, every key is read at every node."""
+
+    mutants: Sequence[str]
+    _final_readers: tuple[str, ...] = ()
+
+    def existing(self) -> Sequence[Existing]:
+        return existing(self.shared, self.scenario.archive.holds)
+
+    async def set_up(self) -> None:
+        if not self.is_simulated:
+            await self.until_recovered()
+        await self.shared.api.begin(self.context.cluster)
+        if self.scenario.workload.versioning != "off":
+            await write_first(self.shared, self.scenario.archive)
+        await self.shared.api.begin_load(self.context.cluster)
+
+    async def run(self, phase: LoadPhase) -> None:
+        await (self._follow_script(phase) if self.scenario.is_scripted else self._draw_load(phase))
+
+    async def until_recovered(self) -> None:
+        await until_connected(self.context.cluster)
+
+    def has_enough_load(self) -> bool:
+        mix = self.scenario.workload.mix
+        only_reads = all(kind.startswith("get") or kind in LISTS for kind in mix if mix[kind])
+        return only_reads or self.context.recorder.writes_acknowledged > 0
+
+    async def stop(self) -> list[str]:
+        wait_max_s = self.scenario.workload.wait_max_s
+        return noticed(self.shared.recorder.operations, self.context.faults, wait_max_s) if wait_max_s else []
+
+    async def final(self) -> list[str]:
+        self.context.notify("reading everything from every node")
+        problems = await await_import(self.shared) if self.scenario.archive.holds else []
+        self._final_readers = tuple(map(final_reader, self.scenario.nodes))
+        return problems + await read_everything(self.shared)
+
+    def post_mortem(self) -> list[str]:
+        unexpected = [
+            f"an answer that the API does not know, {times} times: {line}"
+            for line, times in self.shared.unexpected.items()
+            if not any(message in line for message in self._expected_messages())
+        ]
+        return discarded(self.context.paths.traces, self.context.faults, self.scenario.cluster.engine) + unexpected
+
+    def inadequacies(self) -> list[str]:
+        traced = {file.name.split(".")[0] for file in self.context.paths.traces.glob("*.ndjson")}
+        return [f"{node} left no trace" for node in self.scenario.nodes if node not in traced]
+
+    def report_fields(self) -> Mapping[str, object]:
+        shape = self.scenario.cluster
+        return {
+            "manifest": MANIFEST_NAME if shape.changes == "none" else MEMBERSHIP_MANIFEST_NAME,
+            "replication": {"factor": shape.factor, "min_write_replicas": shape.min_write_replicas},
+            "mutants": tuple(self.mutants),
+            "clients": self.shared.recorder.last_op,
+            "final_readers": self._final_readers,
+        }
+
+    async def _draw_load(self, phase: LoadPhase) -> None:
+        load, duration_s = self.scenario.workload, self.scenario.duration_s
+        homes = {f"{node}-{at}": node for node in self.scenario.nodes for at in range(load.clients_per_node)}
+        until_us = self.context.recorder.clock.now_us() + int(duration_s * 1e6)
+        arrivals = Arrivals(load.rate_per_s, random.Random(f"{self.scenario.seed}/arrivals"))
+        is_open, is_extended = load.loop == "open", phase.is_load_extended
+        work = [arrivals.run(duration_s, len(homes), is_extended)] if is_open else []
+        for name, home in homes.items():
+            work.append(Client(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended))
+        await together(work)
+
+    async def _follow_script(self, phase: LoadPhase) -> None:
+        listed: defaultdict[str, list[Listed]] = defaultdict(list)
+        for operation in self.scenario.operations:
+            listed[operation.client].append(operation)
+        await together(
+            Client(name, own[0].node, self.shared, Script(own, self.shared.prefix)).run(FOREVER_US, as_listed(phase))
+            for name, own in listed.items()
+        )
+
+    def _expected_messages(self) -> list[str]:
+        """Errors outside the API that the injected faults explain."""
+        nemeses = {fault.nemesis for fault in self.scenario.faults}
+        is_import_refused = "archive_refuse" in nemeses and self.scenario.archive.holds
+        return [*(_DISK_FAILED if "disk_error" in nemeses else ()), *(["ArchiveRefused"] if is_import_refused else ())]
+
+
+@dataclass
+class Convergence(_OfScenario):
+    """In the end all replicas of a path hold the same head, each with its body."""
+
+    flush_traces: Callable[[], None]
+
+    @cached_property
+    def _held(self) -> Held:
+        return Held(self.context.paths.traces)
+
+    async def differences(self) -> list[str]:
+        """Wait until the replicas agree. Returns the differences that remain."""
+        return await await_convergence(self._held, self.flush_traces) if self.scenario.cluster.heal_every_s else []
+
+    async def final(self) -> list[str]:
+        self.context.notify("waiting until all replicas hold the same")
+        scenario, problems = self.scenario, await self.differences()
+        is_plain = scenario.workload.encryption == "off"  # or the digests of parts are unknown
+        if is_plain and scenario.cluster.engine != "memory" and not scenario.archive.evict_above_bytes:
+            problems += self._held.lacking(self.shared.recorder.operations, self.context.paths.disks)[:PROBLEMS_MAX]
+        return problems
+
+    def left_unchecked(self) -> Sequence[str]:
+        if not self.scenario.cluster.heal_every_s:
+            return ["healing is off in this scenario, so replicas were not required to converge"]
+        if self.scenario.archive.evict_above_bytes and not self.is_simulated:
+            return ["parts may be evicted in this scenario, so they were not looked for on the disks"]
+        return []
+
+
+@dataclass
+class SelfRepair(Workload):
+    """Leaves the cluster to itself before the final reads, which would hide broken maintenance."""
+
+    cluster: Inspected
+    convergence: Convergence
+
+    async def final(self) -> list[str]:
+        problems = await await_responses(self.cluster.under_way)
+        problems += await self.cluster.unrepaired()
+        return problems + await self.convergence.differences()
+
+
+class FinalWrites(_OfScenario):
+    """Every node accepts a new write in time."""
+
+    async def final(self) -> list[str]:
+        return await write_everywhere(self.shared, self.scenario)
+
+
+class Conversation(_OfScenario):
+    """Sequential exchanges that check what histories cannot express."""
+
+    async def final(self) -> list[str]:
+        return await talk(self.shared)
+
+
+class ArchiveAudit(_OfScenario):
+    """The archive holds what clients can read, and each write that reached it is explained by the traces."""
+
+    async def final(self) -> list[str]:
+        self.context.notify("comparing the archive with what clients may read")
+        return await audit(self.shared, self.scenario, list(self.shared.recorder.operations))
+
+    def post_mortem(self) -> list[str]:
+        if self._keys is None:
+            return []
+        problems = list(archive.check(self.context.paths.root, self._keys))
+        if self.are_clocks_right:
+            events = archive.archive_events(self.context.paths.traces)
+            problems += finalized_early(events, self.scenario.archive.request_lifetime_s)[:PROBLEMS_MAX]
+        return problems
+
+    def report_fields(self) -> Mapping[str, object]:
+        return {"archive": msgspec.to_builtins(self._keys)}
+
+    @property
+    def _keys(self) -> ArchiveKeys | None:
+        if not self.context.paths.archive_changes.is_file():
+            return None
+        modes = {"": self.scenario.archive.mode} | {rule.prefix: rule.mode for rule in self.scenario.archive.rules}
+        return ArchiveKeys(KEY_PREFIX, self.scenario.key_prefix, modes)
+
+
+class TombstoneAudit(_OfScenario):
+    """A tombstone is kept for its grace period, and then nothing is left of it."""
+
+    def post_mortem(self) -> list[str]:
+        traces, grace_s = self.context.paths.traces, self.scenario.cluster.tombstone_grace_s
+        problems: list[str] = []
+        if self.scenario.archive.is_there and grace_s:
+            problems += islice(recorded_in_vain(traces), PROBLEMS_MAX)
+        if self.are_clocks_right:
+            problems += forgotten_early(traces, grace_s)[:PROBLEMS_MAX]
+        return problems

@@ -1,0 +1,310 @@
+"""The S3 conformance test as a workload and a checker, for an endpoint or for any plug-in under faults.
+
+A plug-in's node serves S3 on its port `s3`, or else on its first one. Its options `access_key`, `secret_key`, `bucket`
+and `region` are used if it has them.
+"""
+
+import asyncio
+import math
+import random
+import sys
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from botocore.credentials import Credentials
+
+from checker.history.s3.calls import NOT_SENT, Call, Request
+from checker.history.s3.findings import Findings
+from checker.history.s3.model import check_calls
+from checker.history.s3.replay import replay
+from checker.scope import Scope
+from checker.tla import tlc
+from checker.verdict import Check, Status, Verdict, run_check
+from tracegen.core.calling import together
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.system import Node, System
+from tracegen.core.workload import LoadPhase, RunContext, Suite, Workload
+from tracegen.systems.s3 import probes, races
+from tracegen.systems.s3.cleaning import clean, is_transient, written_keys
+from tracegen.systems.s3.mix import mix
+from tracegen.systems.s3.session import Session, Target, connection_to, is_unanswered
+from tracegen.systems.s3.verdict import PROBE_VERSION, conformance_checks
+
+ROUND_REQUESTS: Final = 5000
+PUT_RACES: Final = 0.12
+COMPLETION_RACES: Final = 0.05
+"""Shares of a round's requests."""
+REQUESTS_PER_VERSIONS_PROBE: Final = 1000
+UNANSWERED_MAX: Final = 0.2
+"""If a larger share of the requests gets no definite reply, and no fault was injected, there is no verdict."""
+REPLAY_S: Final = 90.0
+FIRST_ATTEMPTS: Final = 3
+TIMEOUT_UNDER_FAULTS_S: Final = 5.0
+READ_BACK_S: Final = 30.0
+"""How long a key may stay unreadable after the last fault."""
+_ADVICE: Final = {
+    301: "check --region, and use the endpoint of the bucket's region",
+    400: "check --region",
+    403: "check --keys or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and name with --bucket one that they may write",
+    404: "create the bucket, or leave --bucket out",
+}
+
+
+class S3Endpoint(System):
+    """A store that runs already at these URLs. The workload finds out whether it is ready."""
+
+    workloads = faults = ()
+
+    def __init__(self, urls: Sequence[str]) -> None:
+        super().__init__("s3", Path(), {})
+        self.running_at = {f"n{number}": connection_to(url).address for number, url in enumerate(urls, 1)}
+
+    def is_ready(self, node: Node) -> bool:
+        return True
+
+
+@dataclass
+class Conformance:
+    """One test, and its checker. That works in a thread, on each round while the next one is sent.
+
+    `operations` is the least number of requests. Without `tool`, TLC replays nothing.
+    """
+
+    system: System
+    target: Target
+    clients: int
+    operations: int
+    seed: int
+    tool: tlc.Tool | None
+    application: str | None = None
+
+    def __post_init__(self) -> None:
+        self._started = datetime.now(UTC)
+        self._findings = Findings()
+        self._replayed: dict[str, Status] = {}
+        self._thread = ThreadPoolExecutor(1, "check")
+        self._checking: list[Future[None]] = []
+        self._submitted = 0
+
+    @property
+    def suite(self) -> Suite:
+        return Suite(self._workloads, [self._verdict])
+
+    def submit(self, calls: Sequence[Call]) -> None:
+        """Begin to check those of the run's calls that are new. No folder of theirs may be used again."""
+        self._checking.append(self._thread.submit(self._check, calls[self._submitted :]))
+        self._submitted = len(calls)
+
+    def close(self) -> None:
+        """Abandon the checks that are still running."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+        tlc.stop_all()
+
+    def _workloads(self, context: RunContext) -> list[Workload]:
+        kind = _Rounds if isinstance(self.system, S3Endpoint) else _UnderFaults
+        self._workload: _S3Workload = kind(self, context)
+        return [self._workload]
+
+    def _check(self, calls: Sequence[Call]) -> None:
+        check_calls(calls, self._findings)
+        if self.tool is not None and calls:
+            self._replayed |= replay(calls, self.tool, REPLAY_S)
+
+    async def _verdict(self, run_paths: RunPaths) -> Verdict:
+        await asyncio.gather(*map(asyncio.wrap_future, self._checking))
+        session, left = self._workload.session, self._workload.left
+        has_read = self._findings.broken or self._findings.held["whole-bodies"]
+        uncleaned = [
+            f"the clean-up could not delete {len(left):,} items of {session.bucket}, such as {each}; do so by hand"
+            for each in left[:1]
+        ]
+        return Verdict(
+            checks=[
+                *conformance_checks(self._findings, self._replayed, session.target, self.application),
+                Check("clean-up", reasons=uncleaned, promise="Nothing was left behind."),
+                run_check((), [] if has_read or not self._submitted else ["no read returned an object"]),
+            ],
+            about={
+                "endpoint": ", ".join(session.target.urls),
+                "server": ", ".join(sorted(session.servers)),
+                "bucket": session.bucket,
+                "region": session.target.region,
+                "started": self._started.isoformat(timespec="seconds"),
+                "probe_version": str(PROBE_VERSION),
+                "clients": str(session.clients),
+                "requests": str(self._submitted),
+                "unanswered": str(sum(map(is_unanswered, session.calls[: self._submitted]))),
+            },
+            scope=Scope([self.tool.release] if self.tool else []),
+        )
+
+
+class _S3Workload(Workload):
+    """Prepares the bucket, and cleans it up however the run ends. `left` is what could not be deleted."""
+
+    def __init__(self, test: Conformance, context: RunContext) -> None:
+        self._test = test
+        self._context = context
+        self._rng = random.Random(test.seed)
+        self.left: list[str] = []
+
+    async def set_up(self) -> None:
+        """Create the bucket if need be, and make sure that every address accepts a write."""
+        session = self.session = Session(self._target(), self._test.clients, self._context.recorder)
+        if session.target.bucket is None:
+            created = await self._repeat(Request("CreateBucket"))
+            if created.reply.code != "BucketAlreadyOwnedByYou":
+                self._require(created)
+        for client in range(len(session.target.urls)):
+            for _ in range(FIRST_ATTEMPTS):
+                put = await session.put(client, f"{session.folder('first')}key")
+                if put.is_ok:
+                    break
+            self._require(put)
+
+    async def tear_down(self) -> None:
+        session = self.session
+        session.recorder = None  # the clean-up is no part of the history
+        try:
+            if any(call.is_ok or (is_transient(call) and call.reply.code != NOT_SENT) for call in session.calls):
+                self._context.notify("cleaning up")
+                await self._clean()
+        finally:
+            session.close()
+            if self.left and (error := sys.exception()):
+                error.add_note(f"{session.bucket}/{session.prefix} could not be cleaned up; delete it by hand")
+
+    def _target(self) -> Target:
+        return self._test.target
+
+    async def _round(self, until_requests: int) -> None:
+        """Every probe and every race at least once, and the random mix for the rest."""
+        session = self.session
+        size = until_requests - len(session.calls)
+        for probe in (*probes.PROBES, races.race_slow_bodies):
+            await probe(session)
+        for race, share in ((races.race_puts, PUT_RACES), (races.race_completions, COMPLETION_RACES)):
+            end = len(session.calls) + max(1, share * size)
+            while len(session.calls) < end:
+                await race(session)
+        await mix(session, self._rng, lambda: len(session.calls) >= until_requests)
+
+    async def _probe_versions(self) -> None:
+        """Versioning cannot be turned off again, so it is enabled only on the run's own bucket."""
+        if self.session.target.bucket is not None or (await self._repeat(Request("PutBucketVersioning"))).is_ok:
+            for _ in range(math.ceil(self._test.operations / REQUESTS_PER_VERSIONS_PROBE)):
+                await probes.versions(self.session)
+
+    async def _repeat(self, request: Request) -> Call:
+        for _ in range(FIRST_ATTEMPTS):
+            call = await self.session.send(0, request)
+            if not is_transient(call):
+                break
+        return call
+
+    def _require(self, call: Call) -> None:
+        if call.reply.code == NOT_SENT:
+            url = call.url.rpartition("/")[0]
+            raise HarnessError(f"cannot connect to {url}: {self.session.connection_error}; check --endpoint")
+        if not call.is_ok:
+            advice = _ADVICE.get(call.reply.status, "check that it is an S3 endpoint, and up")
+            raise HarnessError(f"{call.request.action} at {call.url} failed with {_error(call)}; {advice}")
+
+    async def _clean(self) -> None:
+        """Only the run's second interruption ends the clean-up."""
+        was_interrupted = isinstance(sys.exception(), asyncio.CancelledError)
+        self.left = [self.session.prefix]
+        try:
+            self.left = await clean(self.session)
+        except asyncio.CancelledError:
+            if not was_interrupted:
+                self.left = await clean(self.session)
+            raise
+
+
+class _Rounds(_S3Workload):
+    """Without faults: rounds of requests."""
+
+    _is_done = False
+
+    async def run(self, phase: LoadPhase) -> None:
+        rounds = math.ceil(self._test.operations / ROUND_REQUESTS)
+        for number in range(1, rounds + 1):
+            if number > 1:
+                self._test.submit(self.session.calls)
+            await self._round(self._test.operations * number // rounds)
+        self._is_done = True
+
+    def has_enough_load(self) -> bool:
+        return self._is_done
+
+    async def final(self) -> list[str]:
+        await self._probe_versions()
+        calls = self.session.calls
+        failed = list(filter(is_unanswered, calls))
+        if len(failed) > UNANSWERED_MAX * len(calls):
+            counts = f"{len(failed):,} of {len(calls):,} requests failed"
+            raise HarnessError(f"{counts}, the last with {_error(failed[-1])}; try again with fewer --clients")
+        self._test.submit(calls)
+        return []
+
+
+class _UnderFaults(_S3Workload):
+    """One round first; then probes, races and the mix beside the faults; and at the end everything is read back."""
+
+    async def set_up(self) -> None:
+        await super().set_up()
+        await self._round(0)
+
+    async def run(self, phase: LoadPhase) -> None:
+        async def probe_and_race() -> None:
+            others = (*probes.PROBES, probes.versions, races.race_slow_bodies, races.race_completions)
+            while phase.is_load_extended():
+                await races.race_puts(self.session)
+                await self._rng.choice(others)(self.session)
+
+        await together((probe_and_race(), mix(self.session, self._rng, lambda: not phase.is_load_extended())))
+
+    async def until_recovered(self) -> None:
+        await self._context.await_write(self._test.system.ready_s)
+
+    def has_enough_load(self) -> bool:
+        return len(self.session.calls) >= self._test.operations
+
+    async def final(self) -> list[str]:
+        keys = iter(written_keys(self.session.calls))
+        await together(self._read_back(client, keys) for client in range(self.session.clients))
+        await self._probe_versions()
+        self._test.submit(self.session.calls)
+        return []
+
+    def _target(self) -> Target:
+        system, given = self._test.system, self._test.target
+        options, nodes = system.options, [system.cluster[name] for name in system.node_names]
+        own = Credentials(options["access_key"], options.get("secret_key", "")) if "access_key" in options else None
+        return replace(
+            given,
+            urls=tuple(f"http://{node.listen.get('s3', node.address)}" for node in nodes),
+            bucket=given.bucket or options.get("bucket"),
+            region=options.get("region", given.region),
+            credentials=given.credentials or own,
+            timeout_s=TIMEOUT_UNDER_FAULTS_S,
+        )
+
+    async def _read_back(self, client: int, keys: Iterator[str]) -> None:
+        """A key that cannot be read is neither lost nor kept, so there is no verdict then."""
+        clock = asyncio.get_running_loop().time
+        for key in keys:
+            end_s = clock() + READ_BACK_S
+            while is_unanswered(await self.session.send(client, Request("GetObject", key, after_faults=True))):
+                if clock() > end_s:
+                    raise HarnessError(f"{key} cannot be read {READ_BACK_S:g} s after the faults; see the nodes' logs")
+
+
+def _error(call: Call) -> str:
+    return f"{call.reply.status or ''} {call.reply.code}".strip()

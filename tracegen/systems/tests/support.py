@@ -1,0 +1,17 @@
+"""Short runs of plug-ins."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from checker.verdict import Verdict
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.system import System
+from tracegen.runner.run import run
+from tracegen.systems.loading import default_scenario
+
+
+def run_system(system: System, run_paths: RunPaths, faults: Sequence[str] | None = None, **settings: Any) -> Verdict:
+    """Unless `duration_s` is given, it ends when each fault has taken effect once."""
+    settings.setdefault("duration_s", 0.0)
+    return asyncio.run(run(system, default_scenario(system, faults, **settings), run_paths))
