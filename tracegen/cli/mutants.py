@@ -40,7 +40,7 @@ _AUTO: Final = "Generated mutants"
 
 def mutants_command(
     only: Annotated[
-        list[str] | None, typer.Argument(metavar="[MUTANT]...", help="Names, files (TOML or diffs), or directories.")
+        list[str] | None, typer.Argument(metavar="MUTANT", help="Names, files (TOML or diffs), or directories.")
     ] = None,
     lists: Annotated[bool, typer.Option("--list", help="List the mutants and what each breaks.")] = False,
     backend: Backend = "process",

@@ -24,7 +24,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 
 def scenarios_command(
-    names: Annotated[list[str] | None, typer.Argument(metavar="[SCENARIO]...", help="Names or files.")] = None,
+    names: Annotated[list[str] | None, typer.Argument(metavar="SCENARIO", help="Names or files.")] = None,
     seed: Seed = None,
     coverage: Annotated[
         bool, typer.Option("--coverage", help="Simulate them, and show the branches of the spec that each reaches.")

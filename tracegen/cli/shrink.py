@@ -9,6 +9,7 @@ import typer
 from checker.progress import Progress
 from checker.report import as_text
 from checker.terminal import echo
+from checker.verdict import RUN
 from tracegen.cli.options import (
     Trusted,
 )
@@ -18,6 +19,7 @@ from tracegen.runner.checking import ACCEPTED, verify
 from tracegen.search.shrink.recorded import require_trusted
 from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
 from tracegen.systems.amberio.system import execute_on
+from tracegen.systems.amberio.targets.case import findings
 
 AGAIN: Final = "shrunk"
 
@@ -58,7 +60,7 @@ def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
         f"and {len(small.faults)}, on {small.cluster.nodes} nodes ({shrunk.runs} runs, {shrunk.seconds:.1f} s): {file}",
         "",
         *shrunk.story,
-        *(f"{finding.by}: {finding.text}" for finding in shrunk.findings),
+        *findings(shrunk.verdict),
     ]
 
 
@@ -72,7 +74,7 @@ def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
         await execute_on("sim", small, small.seed, run_paths, mutants=shrunk.mutants)
         checked = await verify(run_paths)
         echo(as_text(checked.verdict))
-        needs_tlc = any(finding.by != "run" for finding in shrunk.findings)
+        needs_tlc = any(check != RUN for check in shrunk.verdict.refused_by)
         return 1 if needs_tlc and checked.exit_code == ACCEPTED else 0
 
     return asyncio.run(again())

@@ -34,9 +34,9 @@ SHRUNK_MAX: Final = 3
 
 def sim_command(
     scenarios: Annotated[
-        list[str] | None, typer.Argument(metavar="[SCENARIO]...", help="Only these of the target's scenarios.")
+        list[str] | None, typer.Argument(metavar="SCENARIO", help="Only these of the target's scenarios.")
     ] = None,
-    target: Annotated[str, typer.Option(help=f"What to simulate: {', '.join(TARGETS)}.")] = "cluster",
+    target: Annotated[str, typer.Option(help="What to simulate; see --list.")] = "cluster",
     lists: Annotated[bool, typer.Option("--list", help="Describe the targets, or the scenarios of one.")] = False,
     seeds: Seeds = None,
     mutant: Mutants = None,

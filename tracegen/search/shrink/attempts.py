@@ -15,13 +15,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
+from checker.verdict import RUN, Anomaly, Verdict, run_check
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.watch.findings import Finding, look
+from tracegen.systems.amberio.watch.check import check_run
 
-Way = tuple[str, str]
+Signature = tuple[str, str]
 """How a run fails: which check reports it, and which rule is broken."""
 
 CHEAP_OPERATIONS: Final = 60
@@ -30,11 +31,15 @@ SEEDS_OF_DEAR: Final = 2
 _DETAILS: Final = re.compile(r"\bn\d+\b|\d+|'[^']*'|\"[^\"]*\"")
 
 
-def way(finding: Finding) -> Way:
-    """The finding without its details: no numbers, and no names of nodes and paths."""
-    if finding.by == "run":
-        return "run", _DETAILS.sub("", finding.text)[:60]
-    return finding.by, _DETAILS.sub("", finding.rule.partition(": ")[0])
+def signatures(verdict: Verdict) -> frozenset[Signature]:
+    """Its anomalies without their details: no numbers, and no names of nodes and paths."""
+
+    def rule(check: str, anomaly: Anomaly) -> str:
+        if check == RUN:
+            return _DETAILS.sub("", anomaly.explanation)[:60]
+        return _DETAILS.sub("", anomaly.name.partition(": ")[0])
+
+    return frozenset((check.name, rule(check.name, each)) for check in verdict.checks for each in check.anomalies)
 
 
 class Attempts:
@@ -47,7 +52,7 @@ class Attempts:
         self._mutants = tuple(mutants)
         self._end_s = time.process_time() + budget_s
         self.root = Path(tempfile.mkdtemp(prefix="amberio-shrink-"))
-        self._same: frozenset[Way] = frozenset()
+        self._same: frozenset[Signature] = frozenset()
         self._must_live = True
         self._seeds: list[int] = []
         self.runs = 0
@@ -64,11 +69,11 @@ class Attempts:
     def is_over(self) -> bool:
         return time.process_time() >= self._end_s
 
-    def aim_at(self, findings: Sequence[Finding], seed: int) -> None:
+    def aim_at(self, verdict: Verdict, seed: int) -> None:
         """From now on, a scenario fails if it fails in one of these ways, with this seed or one of the next few."""
-        self._same = frozenset(map(way, findings))
+        self._same = signatures(verdict)
         # the writes that test liveness are useful only if the run itself had the problem
-        self._must_live = all(finding.by == "run" for finding in findings)
+        self._must_live = verdict.refused_by == (RUN,)
         self._seeds = list(range(seed, seed + SEEDS_MAX))
 
     def try_as_often_as_needed(self, scenario: AmberioScenario) -> None:
@@ -80,10 +85,10 @@ class Attempts:
         enough = 1 if len(failing) == SEEDS_MAX else min(SEEDS_MAX, 2 * SEEDS_MAX // max(1, len(failing)))
         self._seeds = [*failing, *(seed for seed in seeds if seed not in failing)][:enough]
 
-    def findings(
+    def verdict(
         self, scenario: AmberioScenario, run_paths: RunPaths | None = None, *, unbroken: bool = False
-    ) -> tuple[Finding, ...]:
-        """All findings of a run of this scenario, with its seed. The run is kept if `run_paths` is given.
+    ) -> Verdict:
+        """The verdict on a run of this scenario, with its seed. The run is kept if `run_paths` is given.
 
         `unbroken`: simulate it without the mutants.
         """
@@ -96,10 +101,10 @@ class Attempts:
 
         try:
             mutants = () if unbroken else self._mutants
-            report = simulate(scenario, scenario.seed, used, mutants=mutants, must_live=self._must_live)
-            return look(used, report).found
+            simulate(scenario, scenario.seed, used, mutants=mutants, must_live=self._must_live)
+            return check_run(used)[0]
         except HarnessError as error:
-            return (Finding("run", "", "cannot be run", str(error)),)
+            return Verdict(checks=[run_check([str(error)])])
 
     def failing(self, scenario: AmberioScenario) -> AmberioScenario | None:
         """The scenario, with a seed with which it still fails in the same way; None if there is none, or no time.
@@ -120,10 +125,10 @@ class Attempts:
 
     def fails_unbroken(self, scenario: AmberioScenario) -> bool:
         """Does the scenario fail without the mutants, too?"""
-        return bool(self._mutants and self.findings(scenario, unbroken=True))
+        return bool(self._mutants and self.verdict(scenario, unbroken=True).anomalies)
 
     def _fails(self, scenario: AmberioScenario) -> bool:
-        return not self._same.isdisjoint(map(way, self.findings(scenario)))
+        return not self._same.isdisjoint(signatures(self.verdict(scenario)))
 
 
 def _can_be_written(operations: Sequence[Listed]) -> bool:

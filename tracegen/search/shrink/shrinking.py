@@ -7,6 +7,7 @@ from typing import Final
 
 from checker.history.amberio.operations import read_operations
 from checker.progress import Notify
+from checker.verdict import Verdict
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.report import read_faults, read_report
@@ -16,7 +17,7 @@ from tracegen.search.shrink.attempts import Attempts
 from tracegen.search.shrink.passes import renamed, smaller
 from tracegen.search.shrink.recorded import recorded
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.watch.findings import Finding, look
+from tracegen.systems.amberio.watch.check import check_run
 
 BUDGET_S: Final = 60.0
 
@@ -27,7 +28,7 @@ class Shrunk:
 
     scenario: AmberioScenario
     mutants: tuple[str, ...]
-    findings: tuple[Finding, ...]
+    verdict: Verdict
     story: tuple[str, ...]
     operations_before: int
     faults_before: int
@@ -40,8 +41,8 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
     began_s = time.monotonic()
     report = read_report(run_paths)
     whole = recorded(run_paths)
-    original = look(run_paths, report).found
-    if not original:
+    original, _ = check_run(run_paths)
+    if not original.anomalies:
         raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to make small")
     with Attempts(report.mutants, budget_s) as attempts:
         notify(f"{len(whole.operations)} operations, done again")
@@ -55,15 +56,17 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
             raise HarnessError(
                 f"{run_paths.root}: what it did does not fail when it is done again, operation by operation"
             )
-        small = smaller(start, [finding.key for finding in original], attempts)
+        small = smaller(start, [anomaly.key for anomaly in original.anomalies], attempts)
         small = attempts.failing(renamed(small)) or small
         last = RunPaths(attempts.root / "last")
-        findings = attempts.findings(small, last)
+        verdict = attempts.verdict(small, last)
         story = _story(last, small) if last.run.exists() else []
         return Shrunk(
-            scenario=replace(small, says=f"Shrunk: {findings[0].text}" if findings else small.says),
+            scenario=replace(
+                small, says=f"Shrunk: {verdict.anomalies[0].explanation}" if verdict.anomalies else small.says
+            ),
             mutants=report.mutants,
-            findings=findings,
+            verdict=verdict,
             story=tuple(story),
             operations_before=len(whole.operations),
             faults_before=len(whole.faults),
@@ -96,7 +99,7 @@ def write(shrunk: Shrunk, file: Path) -> None:
         "",
         *shrunk.story,
         "",
-        *story.verdict(shrunk.findings),
+        *story.first_findings(shrunk.verdict),
         "",
     ]
     file.write_text(to_toml(small, preface), encoding="utf-8")

@@ -8,8 +8,9 @@ from typing import Final
 
 from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
+from checker.verdict import Verdict
 from tracegen.faults.registry import NEMESES
-from tracegen.systems.amberio.watch.findings import Finding
+from tracegen.systems.amberio.targets.case import findings
 
 LAST_LOOK: Final = "final-"
 FINDINGS_SHOWN: Final = 4
@@ -34,10 +35,10 @@ def timeline(
     return [*lines, "    then     every node is asked for everything"]
 
 
-def verdict(findings: Sequence[Finding]) -> list[str]:
+def first_findings(verdict: Verdict) -> list[str]:
     """The findings, each with the check that reports it."""
-    lines = [f"{finding.by}: {finding.text}" for finding in findings[:FINDINGS_SHOWN]]
-    more = len(findings) - FINDINGS_SHOWN
+    lines = list(findings(verdict)[:FINDINGS_SHOWN])
+    more = len(verdict.anomalies) - FINDINGS_SHOWN
     return [*lines, f"(and {more} findings more)"] if more > 0 else lines
 
 

@@ -25,8 +25,7 @@ from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch.check import check_traces
-from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.check import check_run, check_traces
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 pytestmark = pytest.mark.deep
@@ -68,9 +67,9 @@ def test_a_tuple_says_action_branch_and_whose_ballots_were_there_before() -> Non
 
 def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
-    report = simulate(draw(2), 2, run_paths)
+    simulate(draw(2), 2, run_paths)
     tuples = check_traces(run_paths.root).reached
-    assert look(run_paths, report).reached == tuples
+    assert check_run(run_paths)[1] == tuples
     actions = {each[0] for each in tuples}
     assert {"Prepare", "Promise", "Propose", "Accept", "Acknowledge"} <= actions
     never = {coverage.describe(branch) for branch in coverage.never_reached(tuples)}

@@ -12,8 +12,7 @@ from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner.report import read_report
-from tracegen.search.shrink.attempts import way
+from tracegen.search.shrink.attempts import signatures
 from tracegen.search.shrink.passes import plainer_archive
 from tracegen.search.shrink.recorded import recorded
 from tracegen.search.shrink.shrinking import shrink, write
@@ -28,7 +27,7 @@ from tracegen.systems.amberio.scenario import (
     SizeRange,
 )
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.check import check_run
 
 pytestmark = pytest.mark.deep
 
@@ -68,8 +67,8 @@ def failing(tmp_path: Path) -> Failing:
     def make(mutant: str) -> RunPaths:
         for seed in range(1, 20):
             run_paths = RunPaths(tmp_path / f"{mutant}-{seed}")
-            report = simulate(SCENARIO, seed, run_paths, mutants=(mutant,))
-            if look(run_paths, report).found:
+            simulate(SCENARIO, seed, run_paths, mutants=(mutant,))
+            if check_run(run_paths)[0].anomalies:
                 return run_paths
         raise AssertionError(f"{mutant} shows with no seed")
 
@@ -81,7 +80,7 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     mutant: str, failing: Failing, tmp_path: Path
 ) -> None:
     run_paths = failing(mutant)
-    ways = set(map(way, look(run_paths, read_report(run_paths)).found))
+    ways = signatures(check_run(run_paths)[0])
     shrunk = shrink(run_paths)
     assert len(shrunk.scenario.operations) <= OPERATIONS_MAX
     assert len(shrunk.scenario.faults) <= FAULTS_MAX
@@ -91,11 +90,13 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
     assert replace(small, path=Path()) == replace(shrunk.scenario, path=Path())
     for number in (1, 2):
         again = RunPaths(tmp_path / f"again-{number}")
-        found = look(again, simulate(small, small.seed, again, mutants=(mutant,))).found
-        assert found[0] == shrunk.findings[0]
-        assert ways.intersection(map(way, found))
+        simulate(small, small.seed, again, mutants=(mutant,))
+        verdict, _ = check_run(again)
+        assert verdict.anomalies[0] == shrunk.verdict.anomalies[0]
+        assert ways.intersection(signatures(verdict))
     unbroken = RunPaths(tmp_path / "unbroken")
-    assert look(unbroken, simulate(small, small.seed, unbroken)).found == ()
+    simulate(small, small.seed, unbroken)
+    assert check_run(unbroken)[0].anomalies == []
 
 
 def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:

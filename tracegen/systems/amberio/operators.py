@@ -22,16 +22,16 @@ import asyncio
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import closing
 from typing import Any, Final, Literal
 
 import msgspec
 
 from tracegen.core.cluster import Cluster
-from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.errors import HarnessError
 from tracegen.core.workload import Workload
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
 from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.scripting import send_once
 
 AGAIN_S: Final = 0.1
 TIMEOUT_S: Final = 60.0
@@ -225,11 +225,7 @@ class RemoteOperators(Operators):
 
     async def _request(self, node: str, method: str, target: str, request: Request | None = None) -> Any:
         """The decoded answer; None unless it is a success."""
-        headers = [("authorization", f"Bearer {OPERATOR_TOKEN}")]
+        headers = {"authorization": f"Bearer {OPERATOR_TOKEN}"}
         body = None if request is None else msgspec.json.encode(request)
-        try:
-            with closing(self._cluster.connection(node)) as connection:
-                response = await connection.request(method, target, headers, body, REQUEST_S)
-        except (Lost, NotSent):
-            return None
-        return msgspec.json.decode(response.body) if response.status == 200 else None
+        response = await send_once(self._cluster, node, method, target, body, headers, REQUEST_S)
+        return msgspec.json.decode(response.body) if response and response.status == 200 else None

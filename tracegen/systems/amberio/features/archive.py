@@ -12,8 +12,9 @@ import msgspec
 from impl.model import INLINE_BODY_BYTES_MAX
 from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.archive import metadata
-from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX
+from tracegen.systems.amberio.scripting import versioning, xml
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -77,12 +78,12 @@ class ArchiveWorkload(FeatureWorkload):
         ]
 
     async def _restore(self, target: str) -> None:
-        await self._expect("GET", target, "", 200, _body(target))
-        await self._expect("POST", f"{target}?restore", xml(RestoreRequest=xml(Days=int(3600 / DAY_S))), 202)
+        await self.expect_response(200, "GET", target, content=_body(target))
+        await self.expect_response(202, "POST", f"{target}?restore", xml(RestoreRequest=xml(Days=int(3600 / DAY_S))))
         await asyncio.sleep(EVICTED_S)
         if len(holders := self._holders(target)) < 2:
             self.wrong.append(f"{target} is restored, and on {', '.join(holders) or 'no disk'}")
-        await self._expect("POST", f"{target}?restore", xml(RestoreRequest=xml(Days=1)), 200)
+        await self.expect_response(200, "POST", f"{target}?restore", xml(RestoreRequest=xml(Days=1)))
         self._restored_briefly.append(target)
 
     async def _have_refused(self, target: str) -> None:
@@ -139,22 +140,16 @@ class ArchiveWorkload(FeatureWorkload):
         await self.configure(bucket)
         if not await self._put(target := f"{bucket}/object"):
             return
-        await self._expect("POST", f"{target}?restore", xml(RestoreRequest=xml(Days=1)), 403)
-        await self.configure(f"{bucket}?versioning", xml(VersioningConfiguration=xml(Status="Enabled")))
+        await self.expect_response(403, "POST", f"{target}?restore", xml(RestoreRequest=xml(Days=1)))
+        await self.configure(f"{bucket}?versioning", versioning("Enabled"))
         await self.configure(f"{bucket}?object-lock", xml(ObjectLockConfiguration=xml(ObjectLockEnabled="Enabled")))
         await self.configure(f"{target}?versionId=null&retention", _NEXT_CENTURY)
         await self.ask("PUT", BLOBS + target, "without a version")
         await self.configure(target, "newer")
-        await self._expect("GET", f"{target}?versionId=null", "", 200, _body(target))
+        await self.expect_response(200, "GET", f"{target}?versionId=null", content=_body(target))
 
     async def _put(self, target: str) -> bool:
         return (await self.ask("PUT", target, _body(target))).status == 200
-
-    async def _expect(self, method: str, target: str, body: str, status: int, content: bytes | None = None) -> None:
-        """A node may fail to answer, but must not give another answer."""
-        response = await self.ask(method, target, body)
-        if response.status < 500 and (response.status != status or content not in (None, response.body)):
-            self.wrong.append(f"{method} {target} is answered with {response.status} {response.body[:200]!r}")
 
     def _holders(self, target: str) -> list[str]:
         digest = hashlib.sha256(_body(target)).hexdigest()

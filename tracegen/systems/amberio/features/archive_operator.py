@@ -5,15 +5,15 @@ and have no faults.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import closing
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from tracegen.core.cluster import Existing, Response
-from tracegen.systems.amberio.features.workload import FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
+from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, expect, send_once, texts, until, xml
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -32,7 +32,6 @@ WAIT_S: Final = 120
 OUTAGE_S: Final = 20
 RETRIED_S: Final = 10.0
 """A head that is set aside is tried again within this time."""
-LOOK_S: Final = 0.25
 
 State = dict[str, Any]
 
@@ -59,9 +58,11 @@ class ArchiveOperatorWorkload(FeatureWorkload):
 
     async def outstanding(self) -> list[str]:
         """See `FeatureWorkload`."""
-        for step in (self._import, self._on_demand, self._outage, self._failing_keys, self._completion):
-            if not self.wrong:
+        try:
+            for step in (self._import, self._on_demand, self._outage, self._failing_keys, self._completion):
                 await step()
+        except BrokenPromise as error:
+            self.wrong.append(str(error))
         return self.wrong
 
     @property
@@ -74,10 +75,10 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         for state in await self._states_once("the import is done", lambda state: state["is_import_done"]):
             named = sorted(each["key"].removeprefix(KEY_PREFIX) for each in state["not_imported"])
             found = state["imported"], state["left_out"], named, state["import_trouble"]
-            self._expect("the import", found, (self._held - len(LEFT_OUT), len(LEFT_OUT), [*LEFT_OUT], None))
+            expect("the import", found, (self._held - len(LEFT_OUT), len(LEFT_OUT), [*LEFT_OUT], None))
         for path in IMPORTED:
             response = await self._request("GET", f"/{path}" if path.startswith("found/") else f"{BLOBS}/{path}")
-            self._expect(f"the imported {path}", (response.status, response.body), (200, path.encode()))
+            expect(f"the imported {path}", (response.status, response.body), (200, path.encode()))
 
     async def _on_demand(self) -> None:
         """Only what is asked for is archived, and then kept up to date. The index says which, page by page."""
@@ -86,11 +87,11 @@ class ArchiveOperatorWorkload(FeatureWorkload):
             await self.configure(f"/{path}", "first")
         await self._post(f"blobs/{ON_DEMAND}/unknown", 404)
         response = await self._post(f"blobs/{asked}", 200)
-        self._expect("an object archived on demand", (response, self._has(asked)), (_archived(asked, 1), b"first"))
+        expect("an object archived on demand", (response, self._has(asked)), (_archived(asked, 1), b"first"))
         await self.configure(f"/{asked}", "second")
-        await self._until(f"{asked} is kept up to date", lambda: self._has(asked) == b"second")
-        await asyncio.sleep(LOOK_S)
-        self._expect("objects that nobody asked for", [*filter(self._has, others)], [])
+        await until(f"{asked} is kept up to date", lambda: self._has(asked) == b"second", timeout_s=WAIT_S)
+        await asyncio.sleep(POLL_S)
+        expect("objects that nobody asked for", [*filter(self._has, others)], [])
         items, cursor = [], ""
         for _ in paths:
             page = msgspec.json.decode(
@@ -100,7 +101,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
             if page["next_cursor"] is None:
                 break
             cursor = f"&cursor={page['next_cursor']}"
-        self._expect("the index", items, [(path, path == asked) for path in paths])
+        expect("the index", items, [(path, path == asked) for path in paths])
 
     async def _outage(self) -> None:
         """Nodes report what waits and since when, and the trouble until it is over. Nothing is set aside."""
@@ -115,9 +116,9 @@ class ArchiveOperatorWorkload(FeatureWorkload):
                 state["quarantined"],
                 abs(state["oldest_s"] - OUTAGE_S) < 5,
             )
-            self._expect("the lag in an outage", found, (1, 5, 0, True))
+            expect("the lag in an outage", found, (1, 5, 0, True))
         is_reported = any(state["trouble"] and state["shipping_failures"] for state in states)
-        self._expect("whether an outage is reported", is_reported, True)
+        expect("whether an outage is reported", is_reported, True)
         self._archive.faults.outage = None
         await self._states_once(
             "all is well", lambda state: not (state["pending"] or state["trouble"] or state["oldest_s"])
@@ -133,13 +134,13 @@ class ArchiveOperatorWorkload(FeatureWorkload):
             "failing keys are set aside", lambda state: _refused(state) == dict.fromkeys(paths, False)
         )
         await self._post(f"drop/{BACK}/waits", 404)
-        self._expect("a drop", await self._post(f"drop/{dropped}", 200), {"path": dropped, "generation": 1})
+        expect("a drop", await self._post(f"drop/{dropped}", 200), {"path": dropped, "generation": 1})
         await self._states_once("the drop is known", lambda state: _refused(state)[dropped] and not state["pending"])
         self._archive.failing_keys.clear()
-        await self._until("the archive is asked again", lambda: self._has(left))
-        self._expect("a retry", await self._post(f"retry/{retried}", 200), _archived(retried, 1))
+        await until("the archive is asked again", lambda: self._has(left), timeout_s=WAIT_S)
+        expect("a retry", await self._post(f"retry/{retried}", 200), _archived(retried, 1))
         await asyncio.sleep(RETRIED_S)
-        self._expect("what is archived of them", [*map(self._has, paths)], [None, b"failing", b"failing"])
+        expect("what is archived of them", [*map(self._has, paths)], [None, b"failing", b"failing"])
         await self.configure(f"/{dropped}", "next")
         await self._states_once("the next write is shipped", lambda state: not (state["refused"] or state["pending"]))
 
@@ -147,7 +148,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         """With write-through, no attempt to complete an upload succeeds before the archive has the object."""
         target = f"/{THROUGH}/uploaded"
         begun = await self._request("POST", f"{target}?uploads")
-        upload = f"{target}?uploadId={begun.body.decode().partition('<UploadId>')[2].partition('<')[0]}"
+        upload = f"{target}?uploadId={texts(begun, 'UploadId')[0]}"
         etag = (await self._request("PUT", f"{upload}&partNumber=1", "a part")).headers[b"etag"].decode()
         parts = xml(CompleteMultipartUpload=xml(Part=xml(PartNumber=1, ETag=etag)))
         for attempt in range(4):
@@ -160,45 +161,33 @@ class ArchiveOperatorWorkload(FeatureWorkload):
                     break
                 await asyncio.sleep(1)
             found = is_done, self._has(target.removeprefix("/"))
-            self._expect("a completion, and the archive", found, (False, None) if outage else (True, b"a part"))
+            expect("a completion, and the archive", found, (False, None) if outage else (True, b"a part"))
 
     def _has(self, path: str) -> bytes | None:
         return self._archive.objects().get(KEY_PREFIX + path, (None, None))[1]
 
-    def _expect(self, what: str, found: object, promised: object) -> None:
-        if found != promised:
-            self.wrong.append(f"{what}: {found}, and not {promised}")
-
     async def _request(self, method: str, target: str, body: str = "", node: str | None = None) -> Response:
-        with closing(self._cluster.connection(node or self.rng.choice(self._cluster.nodes))) as connection:
-            return await connection.request(method, target, [], body.encode(), WAIT_S)
+        node = node or self.rng.choice(self._cluster.nodes)
+        if (response := await send_once(self._cluster, node, method, target, body.encode(), {}, WAIT_S)) is None:
+            raise BrokenPromise(f"{node} does not respond to {method} {target}")
+        return response
 
     async def _post(self, operation: str, status: int) -> object:
         response = await self._request("POST", f"{STATE}/{operation}")
-        self._expect(f"the status of {operation}", response.status, status)
+        expect(f"the status of {operation}", response.status, status)
         return msgspec.json.decode(response.body)
 
     async def _states_once(self, what: str, holds: Callable[[State], object]) -> list[State]:
         """The state of each node, once this holds for all."""
         states: list[State] = []
 
-        async def look() -> bool:
+        async def poll() -> bool:
             responses = [await self._request("GET", STATE, node=node) for node in self._cluster.nodes]
             states[:] = (msgspec.json.decode(response.body) for response in responses)
             return all(map(holds, states))
 
-        await self._look_until(what, look)
+        await until(what, poll, timeout_s=WAIT_S)
         return states
-
-    async def _until(self, what: str, holds: Callable[[], object]) -> None:
-        await self._look_until(what, lambda: asyncio.sleep(0, bool(holds())))
-
-    async def _look_until(self, what: str, holds: Callable[[], Awaitable[bool]]) -> None:
-        for _ in range(0 if self.wrong else int(WAIT_S / LOOK_S)):
-            if await holds():
-                return
-            await asyncio.sleep(LOOK_S)
-        self.wrong.append(f"it takes more than {WAIT_S} s until {what}")
 
 
 def _refused(state: State) -> dict[str, bool]:

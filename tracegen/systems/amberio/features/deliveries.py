@@ -10,7 +10,8 @@ from xml.etree import ElementTree
 
 import msgspec
 
-from tracegen.systems.amberio.features.workload import FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import FeatureWorkload
+from tracegen.systems.amberio.scripting import versioning, xml
 
 WEBHOOK, STORE = "webhook", "store"
 """The names of the targets. The store is this very cluster, so it suffers the same faults."""
@@ -28,7 +29,7 @@ class DeliveriesWorkload(FeatureWorkload):
         self._version_of: dict[str, int] = {}
         for bucket, other in ((SOURCE, COPY), (COPY, SOURCE)):
             await self.configure(f"/{bucket}")
-            await self.configure(f"/{bucket}?versioning", xml(VersioningConfiguration=xml(Status="Enabled")))
+            await self.configure(f"/{bucket}?versioning", versioning("Enabled"))
             rules = xml(Role=STORE, Rule=xml(Status="Enabled", Destination=xml(Bucket=f"arn:aws:s3:::{other}")))
             await self.configure(f"/{bucket}?replication", xml(ReplicationConfiguration=rules))
         queue = xml(Queue=WEBHOOK, Event="s3:ObjectCreated:*") + xml(Event="s3:ObjectRemoved:*")

@@ -3,7 +3,8 @@
 import asyncio
 from typing import Final
 
-from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
+from tracegen.systems.amberio.scripting import versioning, xml
 from tracegen.systems.amberio.workload.shapes import header
 
 BUCKETS: Final = tuple(f"/expiring-{number}" for number in range(4))
@@ -29,7 +30,7 @@ class LifecycleWorkload(FeatureWorkload):
         old = xml(NoncurrentDays=1, NewerNoncurrentVersions=1)
         keeping = xml(Rule=xml(Filter="", Status="Enabled", NoncurrentVersionExpiration=old))
         await self.configure(VERSIONED)
-        await self.configure(f"{VERSIONED}?versioning", xml(VersioningConfiguration=xml(Status="Enabled")))
+        await self.configure(f"{VERSIONED}?versioning", versioning("Enabled"))
         await self.configure(f"{VERSIONED}?lifecycle", xml(LifecycleConfiguration=keeping))
 
     async def story(self, number: int) -> None:

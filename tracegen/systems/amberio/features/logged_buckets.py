@@ -4,14 +4,14 @@ Each story is the only writer of its keys, so it knows what they held at every s
 at the first write whose outcome is unknown.
 """
 
-import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 import msgspec
 
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.features.workload import NO_RESPONSE, FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import NO_RESPONSE, FeatureWorkload
+from tracegen.systems.amberio.scripting import texts, xml
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
@@ -107,7 +107,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         response = await self.ask("POST", f"/{path}?uploads")
         if response.status != 200:
             return response
-        target, parts = f"/{path}?uploadId={_texts(response, 'UploadId')[0]}", ""
+        target, parts = f"/{path}?uploadId={texts(response, 'UploadId')[0]}", ""
         for number, piece in enumerate((body[:10], body[10:]), start=1):
             if (response := await self.ask("PUT", f"{target}&partNumber={number}", piece)).status != 200:
                 return response
@@ -117,15 +117,17 @@ class LoggedBucketsWorkload(FeatureWorkload):
 
     async def _try_what_must_fail(self, folder: str, now: _Past) -> None:
         path, body = self.rng.choice(sorted(now.bodies.items()))
-        await self._expect("GET", f"/{path}", {"x-amberio-at-seq": str(now.seq + 10**6)}, 400)
-        await self._expect("POST", f"{STATE}/restore/{path}", {}, 404 if body is None else 200)
-        await self._expect("POST", f"{STATE}/restore/{folder}never", {}, 404)
+        await self.expect_response(400, "GET", f"/{path}", headers={"x-amberio-at-seq": str(now.seq + 10**6)})
+        await self.expect_response(404 if body is None else 200, "POST", f"{STATE}/restore/{path}")
+        await self.expect_response(404, "POST", f"{STATE}/restore/{folder}never")
         if body is not None:
-            await self._expect("PUT", f"/{path}", {"if-none-match": "*"}, 412)
+            await self.expect_response(412, "PUT", f"/{path}", headers={"if-none-match": "*"})
         if folder.startswith(f"{VERSIONED}/"):
             held = await self.ask("PUT", f"/{folder}held", "", {"x-amz-object-lock-legal-hold": "ON"})
             if held.status == 200:
-                await self._expect("DELETE", f"/{folder}held?versionId={header(held, b'x-amz-version-id')}", {}, 403)
+                await self.expect_response(
+                    403, "DELETE", f"/{folder}held?versionId={header(held, b'x-amz-version-id')}"
+                )
 
     # -- reading
 
@@ -159,8 +161,8 @@ class LoggedBucketsWorkload(FeatureWorkload):
             query = f"prefix={prefix}&max-keys={self.rng.randint(1, 3)}&marker={keys[-1] if keys else ''}"
             if (response := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
                 return None
-            keys += _texts(response, "Key")
-            if _texts(response, "IsTruncated") != ["true"]:
+            keys += texts(response, "Key")
+            if texts(response, "IsTruncated") != ["true"]:
                 break
         return [f"{bucket}/{key}" for key in keys]
 
@@ -190,17 +192,9 @@ class LoggedBucketsWorkload(FeatureWorkload):
             paths, cursor = paths + [item["path"] for item in page["items"]], page["next_cursor"]
         return paths
 
-    async def _expect(self, method: str, target: str, headers: Mapping[str, str], status: int) -> None:
-        if status != (response := await self.ask(method, target, "", headers)).status < 500:
-            self.wrong.append(f"{method} {target} with {headers} is answered with {_told(response)}, not {status}")
-
 
 def _is(answer: Response, content: bytes | None) -> bool:
     return answer.status == 404 if content is None else (answer.status, answer.body) == (206, content)
-
-
-def _texts(answer: Response, element: str) -> list[str]:
-    return re.findall(f"<{element}>(.*?)</{element}>", answer.body.decode())
 
 
 def _told(answer: Response) -> str:

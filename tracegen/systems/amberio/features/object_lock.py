@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 from typing import Final
 
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.features.workload import PAUSE_S, FeatureWorkload, xml
+from tracegen.systems.amberio.features.workload import PAUSE_S, FeatureWorkload
+from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
 

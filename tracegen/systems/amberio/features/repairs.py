@@ -12,7 +12,6 @@ from impl.errors import InvalidArgument
 from impl.model import NO_BALLOT, Register, present
 from impl.node.runtime import NodeRuntime
 from impl.storage.digests import path_hash
-from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.sim.inside import Inside
 
@@ -102,12 +101,8 @@ class RepairsWorkload(FeatureWorkload):
         return {row.path: row.register for row in rows if row.register is not None and slot in (None, row.slot)}
 
     def _running(self, node: str) -> NodeRuntime:
-        if (inside := self._cluster.sim_node(node).inside()) is None:
-            raise HarnessError(f"{node} does not run, though all faults are healed")
-        return inside.running
+        return self._cluster.sim_node(node).expect_inside().running
 
     async def _at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
         """Do something as a part of a node."""
-        if (done := await self._cluster.sim_node(node).run(work)) is None:
-            raise HarnessError(f"{node} has ended, though all faults are healed")
-        return done
+        return await self._cluster.sim_node(node).complete(work)

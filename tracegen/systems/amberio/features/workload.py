@@ -4,14 +4,14 @@ import asyncio
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from contextlib import closing
 from itertools import count
 from typing import ClassVar, Final
 
 from tracegen.core.cluster import Cluster, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.errors import HarnessError
 from tracegen.core.workload import Workload
 from tracegen.systems.amberio.scenario import ModeRule
+from tracegen.systems.amberio.scripting import send_once
 
 CLIENTS: Final = 3
 DEADLINE_S: Final = 0.4
@@ -71,11 +71,22 @@ class FeatureWorkload(Workload, ABC):
     ) -> Response:
         """The answer, or NO_RESPONSE."""
         content = body.encode() if isinstance(body, str) else body
-        try:
-            with closing(self._cluster.connection(self.rng.choice(self._cluster.nodes))) as connection:
-                return await connection.request(method, target, [*(headers or {}).items()], content, DEADLINE_S)
-        except (Lost, NotSent):
-            return NO_RESPONSE
+        node = self.rng.choice(self._cluster.nodes)
+        return await send_once(self._cluster, node, method, target, content, headers or {}, DEADLINE_S) or NO_RESPONSE
+
+    async def expect_response(
+        self,
+        status: int,
+        method: str,
+        target: str,
+        body: str = "",
+        headers: Mapping[str, str] | None = None,
+        content: bytes | None = None,
+    ) -> None:
+        """A node may fail to respond, but must not respond with another status or content."""
+        response = await self.ask(method, target, body, headers)
+        if response.status < 500 and (response.status != status or content not in (None, response.body)):
+            self.wrong.append(f"{method} {target} returns {response.status} {response.body[:200]!r}; expected {status}")
 
     async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
         """Create or configure a bucket. Raises HarnessError."""
@@ -88,8 +99,3 @@ class FeatureWorkload(Workload, ABC):
         while not self._is_over and not self.wrong:
             await self.story(next(self._numbers))
             await asyncio.sleep(PAUSE_S)
-
-
-def xml(**elements: object) -> str:
-    """Elements with this content, one after the other."""
-    return "".join(f"<{name}>{content}</{name}>" for name, content in elements.items())

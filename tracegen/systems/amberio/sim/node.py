@@ -35,6 +35,7 @@ from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom, SimSpace
@@ -367,6 +368,18 @@ class SimNode:
         """Run a coroutine as part of the present incarnation; None if that ends first."""
         assert self._now is not None, f"{self.name} does not run"
         return await self._unless_ended(self._now, work)
+
+    async def complete(self, work: Coroutine[Any, Any, Result]) -> Result:
+        """Like `run`, while no fault is expected. Raises BrokenPromise if the incarnation ends."""
+        if (result := await self.run(work)) is None:
+            raise BrokenPromise(f"{self.name} has stopped unexpectedly")
+        return result
+
+    def expect_inside(self) -> Inside:
+        """Like `inside`, while no fault is expected. Raises BrokenPromise unless it is running."""
+        if (inside := self.inside()) is None:
+            raise BrokenPromise(f"{self.name} has stopped unexpectedly")
+        return inside
 
     def under_way(self) -> list[str]:
         """The requests that this node is still working on, whether or not a client still waits."""

@@ -36,7 +36,7 @@ from impl.node.membership.changes import MembershipChange, PaceChange
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.core.errors import HarnessError, HitByAnotherFault
+from tracegen.core.errors import HitByAnotherFault
 from tracegen.systems.amberio.operators import AGAIN_S, Operators, Request, Topic
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.audits.membership import (
@@ -153,9 +153,7 @@ class SimOperators(Operators):
     async def _at_a_member(self, work: Callable[[Moves], Coroutine[Any, Any, Result]]) -> Result:
         """Raises HarnessError if a fault has ended it."""
         node = self._member()
-        if (inside := node.inside()) is None or (done := await node.run(work(inside.running.moves))) is None:
-            raise HarnessError(f"{node.name} is down during the step `{self._steps_left[0]}`, which allows no fault")
-        return done
+        return await node.complete(work(node.expect_inside().running.moves))
 
     async def _follow_plan(self, change: str) -> None:
         before, asked = self._latest(), msgspec.convert(self._parsed(change), MembershipChange)

@@ -12,7 +12,7 @@ from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.check import check_run
 
 BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 
@@ -72,7 +72,7 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(story, 1, run_paths)
     assert report.adequate
-    assert look(run_paths, report).found == ()
+    assert check_run(run_paths)[0].anomalies == []
     history = read_operations(run_paths.history)
     written = [
         (each.client, each.op, each.kind, each.node, each.condition, each.generation, each.status)
@@ -109,7 +109,7 @@ def test_every_kind_can_be_listed_and_an_honest_cluster_answers_it_well(api: str
     run_paths = RunPaths(tmp_path / "run")
     report = simulate(story, 1, run_paths)
     assert report.operations["unknown"] == 0
-    assert look(run_paths, report).found == ()
+    assert check_run(run_paths)[0].anomalies == []
 
 
 def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: Path) -> None:
@@ -130,8 +130,8 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
         '[workload]\napi = "s3"\nversioning = "enabled"\n',
     )
     run_paths = RunPaths(tmp_path / "run")
-    report = simulate(story, 1, run_paths)
-    assert look(run_paths, report).found == ()
+    simulate(story, 1, run_paths)
+    assert check_run(run_paths)[0].anomalies == []
     history = read_operations(run_paths.history)
     written = [
         (each.client, each.kind, each.of_version, each.generation, each.version, each.deleted, each.status)
@@ -171,8 +171,8 @@ def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
     puts = [put.format(0.1, "a"), *(put.format(0.2 + number / 50, "b") for number in range(between))]
     late = '{ at_s = 1.0, client = "a", node = "n2", kind = "put_replay_late", key = "k", again = 1 }'
     run_paths = RunPaths(tmp_path / "run")
-    report = simulate(parsed("\n".join([*puts, late])), 1, run_paths)
-    assert look(run_paths, report).found == ()
+    simulate(parsed("\n".join([*puts, late])), 1, run_paths)
+    assert check_run(run_paths)[0].anomalies == []
     history = read_operations(run_paths.history)
     first, again = (each for each in history if each.client == "a")
     assert (again.generation, again.sha256) == (generation, first.sha256)
@@ -193,8 +193,8 @@ def test_uploads_of_parts_old_versions_and_bodies_that_come_again_are_written_do
         '[workload]\napi = "s3"\nversioning = "enabled"\n',
     )
     run_paths = RunPaths(tmp_path / "run")
-    report = simulate(story, 1, run_paths)
-    assert look(run_paths, report).found == ()
+    simulate(story, 1, run_paths)
+    assert check_run(run_paths)[0].anomalies == []
     history = read_operations(run_paths.history)
     upload, _, tag, copied, repeated = (each for each in history if each.client == "a")
     assert (upload.parts, (upload.etag or "")[-2:], tag.of_version, copied.source_version) == (3, "-3", 2, 2)

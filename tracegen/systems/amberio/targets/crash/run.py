@@ -1,28 +1,44 @@
 """Runs a workload on a recording disk, and starts the store on each state that a crash may have left."""
 
 import asyncio
+import os
 import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from random import Random
 from typing import Final
 
+import apsw
 import msgspec
 
+from impl.cluster.registry.file import DirectoryFile
+from impl.errors import AmberioError, NeverWritten
+from impl.model import Register, slot_of
 from impl.storage.engines import ENGINES
+from impl.storage.layout import DiskLayout
+from impl.storage.log.files import RealFiles
+from impl.storage.sqlite import migrate
 from tracegen.backends.disk.power import MountedDisk
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.systems.amberio.sim.crash_states import Crash, crashes, describe
-from tracegen.systems.amberio.sim.recorder import Operation
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.recorder import MARK, Operation
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
-from tracegen.systems.amberio.targets.crash import log_files
-from tracegen.systems.amberio.targets.crash.check import faults
-from tracegen.systems.amberio.targets.crash.log_engine import SUBJECTS, Subject
-from tracegen.systems.amberio.targets.crash.witness import Witness
-from tracegen.systems.amberio.targets.crash.workload import Workload, make_old
+from tracegen.systems.amberio.targets.crash.archive import faults_after_crash
+from tracegen.systems.amberio.targets.crash.log_engine import FAILURES, SUBJECTS, Subject
+from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
+from tracegen.systems.amberio.targets.crash.workload import (
+    ARCHIVE,
+    CONFIGURATION,
+    FORGOTTEN,
+    PATHS,
+    NodeStorage,
+    Workload,
+    make_old,
+)
 
 NODE: Final = "n1"
 """The name of the data directory, which the server creates itself."""
@@ -73,10 +89,10 @@ async def _try_store(scenario: str, seed: int, counts: Counter[str]) -> list[str
 
 async def _try_log_tier(subject: Subject, seed: int, counts: Counter[str]) -> list[str]:
     async with recorded_disk() as (mountpoint, operations):
-        expected, wrong = log_files.work(subject, mountpoint, seed)
+        expected, wrong = _work_on_files(subject, mountpoint, seed)
 
     async def check(directory: Path, answers: int) -> list[str]:
-        return log_files.faults(subject, directory, expected[answers:])
+        return _check_recovery(subject, directory, expected[answers:])
 
     return wrong or await _try_crashes(operations, check, counts)
 
@@ -114,3 +130,144 @@ async def _try_crashes(operations: Sequence[Operation], check: Check, counts: Co
             before = describe(operations[crash.after]) if crash.after < len(operations) else "the end"
             return [*found, f"after a crash before call {crash.after}, {before}, which left {crash.left}"]
     return []
+
+
+# -- the store after a crash: everything that was acknowledged must be there
+
+
+async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:
+    """All faults of this data directory, given what had been acknowledged. The directory is modified."""
+    if (fault := _backup_fault(directory, witness)) is not None:
+        return [fault]
+    configuration = DirectoryFile(directory).read()
+    if configuration != CONFIGURATION and (owed.is_configured or configuration is not None):
+        return ["the cluster's configuration is not there, or not whole"]
+    try:
+        storage = NodeStorage(directory, engine)
+    except AmberioError as error:
+        return [f"the store does not open: {error}"]
+    try:
+        found = [fault async for fault in _faults(storage, witness, owed)]
+        if witness.archived:
+            found += [fault async for fault in faults_after_crash(directory.with_name(ARCHIVE), witness, owed)]
+        return found
+    except AmberioError as error:
+        return [f"the store does not answer: {error}"]
+    finally:
+        await storage.close()
+
+
+async def _faults(storage: NodeStorage, witness: Witness, owed: Owed) -> AsyncIterator[str]:
+    if storage.store.records.incarnation <= owed.incarnation:
+        yield f"start {owed.incarnation} of the node is counted a second time"
+    if (first := await storage.store.records.reserve_rounds(1)) <= owed.rounds:
+        yield f"round {first} is given out again, after {owed.rounds}"
+    listed = dict((await storage.store.queries.scan("", None, 1000)).registers)
+    if unknown := listed.keys() - {*PATHS, FORGOTTEN}:
+        yield f"paths are there that nobody wrote: {unknown}"
+    parts = dict(
+        zip(witness.parts, await asyncio.gather(*(_part(storage, *part) for part in witness.parts)), strict=True)
+    )
+    for path, register in zip(PATHS, await asyncio.gather(*map(storage.store.registers.read, PATHS)), strict=True):
+        if not witness.is_kept(path, register, owed):
+            durable = witness.asked[path][owed.steps.get(path, 0)]
+            yield f"{path!r} has {_describe(register)}, not {_describe(durable)} or later"
+        if (path in listed) != bool(register.promised):
+            yield f"{path!r} is read, but not listed, or the other way round"
+        for named in register.head.parts if register.head else ():
+            if parts[slot_of(path), named.digest] is None:
+                yield f"{path!r} names part {named.digest[:8]}, which is not there"
+    for part, found in parts.items():
+        if found is None and part in owed.parts:
+            yield f"part {part[1][:8]} is gone"
+        elif isinstance(found, AmberioError):
+            yield f"a part is there in name only: {found}"
+        elif found not in (None, witness.parts[part]):
+            yield f"part {part[1][:8]} is served with other bytes"
+
+
+async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | AmberioError | None:
+    """The bytes that the store serves for a part, or its error; None if the part does not exist."""
+    try:
+        return await storage.parts.get(slot, digest)
+    except NeverWritten:
+        return None
+    except AmberioError as error:
+        return error
+
+
+def _backup_fault(directory: Path, witness: Witness) -> str | None:
+    """A migrated database must have an intact backup of its former content beside it."""
+    database = DiskLayout(directory).database
+    if not witness.old_rows:
+        return None
+    try:
+        if _asked(database, "PRAGMA user_version") == [(migrate.OLDEST_FORMAT,)]:
+            return None
+        is_whole = (
+            _asked(migrate.backup_of(database, migrate.OLDEST_FORMAT), "SELECT * FROM registers ORDER BY path")
+            == witness.old_rows
+        )
+    except apsw.Error:
+        is_whole = False
+    return None if is_whole else "the data is neither as it was nor migrated with a whole backup"
+
+
+def _asked(file: Path, query: str) -> list[tuple[object, ...]]:
+    """The result of a query. The database is left unchanged."""
+    connection = apsw.Connection(str(file))
+    try:
+        connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
+        return connection.execute(query).fetchall()
+    finally:
+        connection.close()
+
+
+def _describe(register: Register) -> str:
+    accepted = f"generation {register.generation}" if register.accepted else "nothing accepted"
+    return f"{accepted} and a promise of round {register.promised.round}"
+
+
+# -- the log tier's real files
+# `log_engine.py` tries many more crashes, on files in memory. This tests what those stand in for: each workload must
+# leave the same bytes in both, and what `RealFiles` has synced must be durable.
+
+HOT_DIRECTORY: Final = "hot"
+"""Which the files create themselves."""
+
+
+class _MarkedFiles(RealFiles):
+    """Files on a recording disk."""
+
+    def __init__(self, mountpoint: Path) -> None:
+        super().__init__(mountpoint / HOT_DIRECTORY)
+        self._mountpoint = mountpoint
+        self.answer(0)
+
+    def answer(self, count: int) -> None:
+        os.setxattr(self._mountpoint, MARK, str(count).encode())
+
+
+def _work_on_files(subject: Subject, mountpoint: Path, seed: int) -> tuple[list[object], list[str]]:
+    """Run a workload on a recording disk. Returns what a recovery may find after each step, and what is wrong now."""
+    in_memory = MemoryFiles()
+    try:
+        expected = subject.work(in_memory, Random(seed))
+        with closing(_MarkedFiles(mountpoint)) as files:
+            subject.work(files, Random(seed))
+    except FAILURES as error:
+        return [], [f"the {subject.name} fails without a power cut: {error!r}"]
+    real = {file.name: file.read_bytes() for file in (mountpoint / HOT_DIRECTORY).iterdir()}
+    meant = {name: in_memory.read(name, 0, in_memory.size_bytes(name)) for name in in_memory.names()}
+    other = sorted(name for name in real.keys() | meant.keys() if real.get(name) != meant.get(name))
+    return expected, [f"the {subject.name} leaves other files than in memory: {other}"] if other else []
+
+
+def _check_recovery(subject: Subject, directory: Path, expected: list[object]) -> list[str]:
+    """What is wrong with the recovery from the disk in this directory, which must find one of the `expected` states."""
+    try:
+        with closing(RealFiles(directory / HOT_DIRECTORY)) as files:
+            found = subject.recover(files)
+    except FAILURES as error:
+        return [f"the {subject.name} does not recover: {error!r}"]
+    return [] if found in expected else [f"the {subject.name} has lost or mixed up commits"]

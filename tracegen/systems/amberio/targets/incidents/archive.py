@@ -9,8 +9,9 @@ from typing import Final
 from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sim.archive import Faults
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site, expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site
 from tracegen.systems.amberio.workload.existing import STATE
 
 OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}

@@ -1,6 +1,6 @@
 """One bucket and its exact model, used by one request at a time through S3 and the native API.
 
-Each public coroutine draws its own arguments, and raises Broken if an answer differs from the model.
+Each public coroutine draws its own arguments, and raises BrokenPromise if an answer differs from the model.
 """
 
 import asyncio
@@ -10,8 +10,8 @@ from itertools import count
 from typing import Final
 
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.features.workload import xml
-from tracegen.systems.amberio.targets.incidents.site import LARGE, Site, expect, versioning
+from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
+from tracegen.systems.amberio.targets.incidents.site import LARGE, Site
 from tracegen.systems.amberio.targets.incidents.version import (
     CHECKSUM,
     ENCRYPTION,
@@ -23,7 +23,6 @@ from tracegen.systems.amberio.targets.incidents.version import (
     Version,
     checksum_of,
     etag_of,
-    texts,
 )
 from tracegen.systems.amberio.workload.native import WRITE_ID
 from tracegen.systems.amberio.workload.shapes import header

@@ -5,9 +5,9 @@ from typing import Final
 
 from impl.cluster.clocks import READING_LIFETIME_S
 from tracegen.systems.amberio.features.object_lock import DAY_MS
-from tracegen.systems.amberio.features.workload import xml
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site, until
+from tracegen.systems.amberio.scripting import until, xml
+from tracegen.systems.amberio.targets.incidents.site import Incident, Site
 from tracegen.systems.amberio.workload.shapes import header
 
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.systems.amberio.scenario import KEY_PREFIX
+from tracegen.systems.amberio.scripting import expect, until, versioning
 from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until, versioning
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
 
 
 async def eviction_is_not_confirmed(site: Site) -> None:

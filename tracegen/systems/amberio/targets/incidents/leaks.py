@@ -8,7 +8,8 @@ from types import MethodType
 from typing import Final
 
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
 
 OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2

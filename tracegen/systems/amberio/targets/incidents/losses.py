@@ -10,7 +10,8 @@ from typing import Final
 
 from tracegen.backends.sim.vfs import is_intact
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
 from tracegen.systems.amberio.workload.native import BLOBS
 
 

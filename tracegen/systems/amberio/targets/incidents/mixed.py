@@ -15,8 +15,9 @@ from typing import Final
 from tracegen.core.cluster import Existing
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scripting import BrokenPromise, expect, until
 from tracegen.systems.amberio.targets.incidents.bucket import KEYS, NAME, SIZES, Bucket
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Broken, Incident, Site, expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
 from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, PLAIN, Version, begin_upload
 
 ROUNDS: Final = 6
@@ -31,8 +32,8 @@ async def mixed(site: Site) -> None:
     series = _Series(site)
     try:
         await series.run()
-    except Broken as error:
-        raise Broken(f"{error}; after {', '.join(series.taken)}") from None
+    except BrokenPromise as error:
+        raise BrokenPromise(f"{error}; after {', '.join(series.taken)}") from None
 
 
 async def rebuilt_from_the_archive(site: Site) -> None:

@@ -7,8 +7,9 @@ from typing import Final
 from impl.cluster import wire
 from impl.node.membership import register
 from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sim.inside import Inside
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, Incident, Site, expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, Incident, Site
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
 

@@ -6,7 +6,8 @@ from typing import Final
 
 from impl.node.startup.opening import accept_copies, initialise
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
 

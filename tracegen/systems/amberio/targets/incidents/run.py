@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.scripting import BrokenPromise, expect
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
@@ -21,7 +22,7 @@ from tracegen.systems.amberio.targets.incidents import (
     stale,
 )
 from tracegen.systems.amberio.targets.incidents.directory import Directory
-from tracegen.systems.amberio.targets.incidents.site import Broken, Incident, Site, expect
+from tracegen.systems.amberio.targets.incidents.site import Incident, Site
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
@@ -63,4 +64,4 @@ async def _follow(incident: Incident, site: Site) -> None:
     expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))
     expect("the slots without a quorum", site.metric("slots_without_quorum"), 0)
     if problems := [*site.cluster.operators.problems, *await site.cluster.stop()]:
-        raise Broken("\n".join(problems))
+        raise BrokenPromise("\n".join(problems))

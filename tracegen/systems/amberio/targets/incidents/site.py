@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import random
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -16,9 +16,16 @@ from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
 from tracegen.core.cluster import Existing, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.amberio.features.workload import xml
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scripting import (
+    POLL_S,
+    TIMEOUT_S,
+    BrokenPromise,
+    expect,
+    send_once,
+    until,
+)
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
@@ -27,11 +34,8 @@ from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
 """The size of a body of one part."""
-TIMEOUT_S: Final = 90.0
-"""Longer than any back-off, and than a node waits for the archive."""
 A_WHILE_S: Final = 8.0
 """Several passes of every background task: long enough for what must not happen."""
-LOOK_S: Final = 0.25
 AT_ONCE_S: Final = 0.002
 BROKEN: Final = Response(0, {}, b"")
 """Stands for a connection that was refused, or broke."""
@@ -39,32 +43,8 @@ BROKEN: Final = Response(0, {}, b"")
 Result = TypeVar("Result")
 
 
-class Broken(HarnessError):
-    """The server has not kept a promise."""
-
-
-def expect(what: str, found: object, promised: object) -> None:
-    """Raises Broken unless the two are equal."""
-    if found != promised:
-        raise Broken(f"{what}: {found!r:.300}, and not {promised!r:.300}")
-
-
-async def until(what: str, holds: Callable[[], object], every_s: float = LOOK_S) -> None:
-    """Raises Broken unless this comes true in time."""
-    for _ in range(int(TIMEOUT_S / every_s)):
-        if holds():
-            return
-        await asyncio.sleep(every_s)
-    raise Broken(f"it takes more than {TIMEOUT_S:g} s until {what}")
-
-
-def versioning(status: str) -> str:
-    """The document that gives a bucket's versioning this status."""
-    return xml(VersioningConfiguration=xml(Status=status))
-
-
 class Site:
-    """Its methods raise Broken. `bodies` has what each path must hold by now; None if it is deleted."""
+    """Its methods raise BrokenPromise. `bodies` has what each path must hold by now; None if it is deleted."""
 
     def __init__(self, cluster: SimCluster, directory: Directory | None, seed: str) -> None:
         self.cluster = cluster
@@ -77,28 +57,23 @@ class Site:
     async def ask(self, method: str, target: str, body: bytes = b"", *, at: str = "", **headers: str) -> Response:
         """Ask this node, or any that is ready. A target that is only a path is that blob of the native API."""
         await until("a node is ready", lambda: at or self.ready())
-        named = [(name.replace("_", "-"), value) for name, value in headers.items()]
-        with closing(self.cluster.connection(at or self.rng.choice(self.ready()))) as connection:
-            try:
-                return await connection.request(
-                    method, target if target.startswith("/") else f"{BLOBS}/{target}", named, body, TIMEOUT_S
-                )
-            except (Lost, NotSent):
-                return BROKEN
+        named = {name.replace("_", "-"): value for name, value in headers.items()}
+        node, target = at or self.rng.choice(self.ready()), target if target.startswith("/") else f"{BLOBS}/{target}"
+        return await send_once(self.cluster, node, method, target, body, named, TIMEOUT_S) or BROKEN
 
     async def must(
         self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
     ) -> Response:
         """Like `ask`. The answer must have such a status, if need be after some that say to try again."""
         wanted = status if isinstance(status, tuple) else (status,)
-        for _ in range(int(A_WHILE_S / LOOK_S)):
+        for _ in range(int(A_WHILE_S / POLL_S)):
             response = await self.ask(method, target, body, **headers)
             if response.status in wanted:
                 return response
             if response.status not in (503, BROKEN.status):
                 break
-            await asyncio.sleep(LOOK_S)
-        raise Broken(
+            await asyncio.sleep(POLL_S)
+        raise BrokenPromise(
             f"{method} {target:.100} is answered with {response.status} {response.body[:300]!r}, and not {status}"
         )
 
@@ -113,7 +88,7 @@ class Site:
         for path in paths:
             self.bodies[path] = body = self.rng.randbytes(size_bytes)
             await self.must(201, "PUT", path, body, at=at)
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
     async def delete(self, path: str, at: str = "") -> None:
         """A path whose row is lost may count as never written."""
@@ -180,7 +155,7 @@ class Site:
         except HarnessError as error:
             expect(f"whether `{error}` says `{reason}`", reason in str(error), True)
         else:
-            raise Broken(f"{node} starts, and should say `{reason}`")
+            raise BrokenPromise(f"{node} starts, and should say `{reason}`")
 
     async def change(self, script: str) -> None:
         """Follow steps of `tracegen/systems/amberio/operators.py`."""
@@ -189,16 +164,18 @@ class Site:
                 async with asyncio.timeout(TIMEOUT_S):
                     await self.cluster.operators.run_step(step.strip())
             except TimeoutError:
-                raise Broken(f"`{step.strip()}` does not end: {await self.cluster.operators.unfinalized()}") from None
+                raise BrokenPromise(
+                    f"`{step.strip()}` does not end: {await self.cluster.operators.unfinalized()}"
+                ) from None
 
     async def must_wait(self, reason: str) -> None:
         """A change of membership must stay unfinished, and its status come to say these words."""
         await asyncio.sleep(A_WHILE_S)
-        for _ in range(int(TIMEOUT_S / LOOK_S)):
+        for _ in range(int(TIMEOUT_S / POLL_S)):
             lines = await self.cluster.operators.unfinalized()
             if not lines or any(reason in line for line in lines):
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         expect(f"whether the change waits for `{reason}`, by {lines}", any(reason in line for line in lines), True)
 
     async def durability(self, node: str, *, mends: bool = False) -> Durability:
@@ -235,15 +212,11 @@ class Site:
 
     def running(self, node: str) -> NodeRuntime:
         """The parts of a node that runs."""
-        if (inside := self.cluster.sim_node(node).inside()) is None:
-            raise Broken(f"{node} has stopped by itself")
-        return inside.running
+        return self.cluster.sim_node(node).expect_inside().running
 
     async def at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
         """Do something as a part of a node."""
-        if (done := await self.cluster.sim_node(node).run(work)) is None:
-            raise Broken(f"{node} has stopped by itself")
-        return done
+        return await self.cluster.sim_node(node).complete(work)
 
     async def lose_cluster(self) -> None:
         """All nodes are gone, and new machines stand in their place."""

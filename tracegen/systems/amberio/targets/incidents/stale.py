@@ -11,8 +11,8 @@ from typing import Final
 from impl.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until, versioning
-from tracegen.systems.amberio.targets.incidents.version import texts
+from tracegen.systems.amberio.scripting import expect, texts, until, versioning
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
 from tracegen.systems.amberio.workload.native import BLOBS
 
 BUCKET: Final = "stale"

@@ -7,10 +7,10 @@ import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
-from xml.etree import ElementTree
 
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.targets.incidents.site import LARGE, Site, expect
+from tracegen.systems.amberio.scripting import expect, texts
+from tracegen.systems.amberio.targets.incidents.site import LARGE, Site
 from tracegen.systems.amberio.workload.shapes import header
 
 ENCRYPTION: Final = "x-amz-server-side-encryption"
@@ -62,18 +62,13 @@ def etag_of(body: bytes, parts: tuple[bytes, ...] = ()) -> str:
     return f'"{hashlib.md5(b"".join(hashlib.md5(part).digest() for part in parts)).hexdigest()}-{len(parts)}"'
 
 
-def texts(answer: Response, name: str) -> list[str]:
-    """The text of each element of this name."""
-    return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]
-
-
 async def begin_upload(site: Site, path: str) -> str:
     """The target of a new multipart upload."""
     return f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
 
 
 class Reading:
-    """Reads a version that has a body, at one node. Raises Broken."""
+    """Reads a version that has a body, at one node. Raises BrokenPromise."""
 
     def __init__(self, site: Site, path: str, version: Version) -> None:
         self._site = site

@@ -15,7 +15,7 @@ import msgspec
 
 from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, HistoryExpired, LogGap, OutcomeUnknown
 from impl.logtier.service import LogService
-from impl.model import Head
+from impl.model import Head, WholeBody
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.simulation import simulation
@@ -50,15 +50,6 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     if not problems:
         (run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(case.seed))
     return RunResult.of(problems, {**world.counts, "crash states": states})
-
-
-class _Body:
-    def __init__(self, content: bytes) -> None:
-        self.size_bytes: int | None = len(content)
-        self._pieces = [content]
-
-    async def read(self) -> bytes:
-        return self._pieces.pop() if self._pieces else b""
 
 
 class _Run:
@@ -177,7 +168,7 @@ class _Run:
             change = Change("delete", write_id, version=rng.choice(known.version_ids) if known else 0)
         else:
             content = rng.randbytes(rng.choice((20, 20, 900)))
-            stored = await service.objects.store(_Body(content), 100)
+            stored = await service.objects.store(WholeBody(content), 100)
             etag, is_versioned = hashlib.sha256(content).hexdigest()[:16], rng.random() < 0.15
             change = Change("put", write_id, condition, etag, len(content), "", 0, stored.body, stored.parts)
             change = msgspec.structs.replace(change, versioned=is_versioned)

@@ -22,8 +22,7 @@ from impl.storage.watermarks import first_watermark
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import SimSpace
-from tracegen.systems.amberio.targets.store.model import TIERED, Model
-from tracegen.systems.amberio.targets.store.trace import Trace
+from tracegen.systems.amberio.targets.store.model import TIERED, Model, Trace
 
 NODE: Final = "n1"
 OTHERS: Final = ("n2", "n3")

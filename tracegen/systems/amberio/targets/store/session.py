@@ -10,14 +10,13 @@ from impl.errors import DiskFull
 from impl.model import UNPROMISED
 from impl.storage.files import CHECKPOINT_S
 from tracegen.systems.amberio.targets.store.audit import audit, audit_beside_rot, audit_log, expect_refused
-from tracegen.systems.amberio.targets.store.changes import Kind
 from tracegen.systems.amberio.targets.store.damage import corrupt_table_rows, rot_page
 from tracegen.systems.amberio.targets.store.machine import Machine, Process
 from tracegen.systems.amberio.targets.store.marks import Marks
 from tracegen.systems.amberio.targets.store.model import PATHS
 from tracegen.systems.amberio.targets.store.parts import Bodies, Parts
 from tracegen.systems.amberio.targets.store.records import Records
-from tracegen.systems.amberio.targets.store.registers import Registers
+from tracegen.systems.amberio.targets.store.registers import Kind, Registers
 
 CALLERS: Final = 4
 CALLS: Final = 10

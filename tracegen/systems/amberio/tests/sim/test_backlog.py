@@ -11,10 +11,11 @@ from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scripting import until
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site, until
+from tracegen.systems.amberio.targets.incidents.site import Incident, Site
 
 
 @pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])

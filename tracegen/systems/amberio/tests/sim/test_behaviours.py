@@ -3,8 +3,7 @@
 import pytest
 
 from tracegen.mutants.process import call_with
-from tracegen.systems.amberio.targets.behaviours import read, walk
-from tracegen.systems.amberio.targets.drive import WalkStep, mismatches
+from tracegen.systems.amberio.targets.behaviours import WalkStep, mismatches, read, walk
 
 pytestmark = pytest.mark.gate
 

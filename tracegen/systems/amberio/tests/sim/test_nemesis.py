@@ -18,8 +18,7 @@ from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.watch.check import check_traces
-from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -83,8 +82,8 @@ def test_events_that_are_corrupted_before_they_are_in_the_trace_cause_no_false_p
     """The node treats its disk as lost, and says so: its trace goes on with a new life, not with what has rotted."""
     rots = FaultSpec("corrupt_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
     run_paths = RunPaths(tmp_path / "run")
-    findings = look(run_paths, simulate(scenario_of(rots), 1, run_paths))
-    assert findings.found == ()
+    simulate(scenario_of(rots), 1, run_paths)
+    assert check_run(run_paths)[0].anomalies == []
     disk_generations = [
         line for file in run_paths.traces.glob("n2.*") for line in file.read_text().splitlines() if '"Lose"' in line
     ]

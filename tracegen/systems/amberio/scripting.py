@@ -1,0 +1,67 @@
+"""What incidents, feature workloads and operators are written with: single requests, XML, and expectations."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from inspect import isawaitable
+from typing import Final
+from xml.etree import ElementTree
+
+from tracegen.core.cluster import Cluster, Response
+from tracegen.core.errors import HarnessError, Lost, NotSent
+
+TIMEOUT_S: Final = 90.0
+"""Longer than any back-off, and than a node waits for the archive."""
+POLL_S: Final = 0.25
+
+
+class BrokenPromise(HarnessError):
+    """The server has not kept a promise."""
+
+
+def expect(what: str, found: object, promised: object) -> None:
+    """Raises BrokenPromise unless the two are equal."""
+    if found != promised:
+        raise BrokenPromise(f"{what}: {found!r:.300}, and not {promised!r:.300}")
+
+
+async def until(what: str, holds: Callable[[], object], every_s: float = POLL_S, timeout_s: float = TIMEOUT_S) -> None:
+    """Raises BrokenPromise unless this comes true in time. `holds` may be a coroutine function."""
+    for _ in range(int(timeout_s / every_s)):
+        result = holds()
+        if await result if isawaitable(result) else result:
+            return
+        await asyncio.sleep(every_s)
+    raise BrokenPromise(f"it takes more than {timeout_s:g} s until {what}")
+
+
+async def send_once(
+    cluster: Cluster,
+    node: str,
+    method: str,
+    target: str,
+    body: bytes | None,
+    headers: Mapping[str, str],
+    timeout_s: float,
+) -> Response | None:
+    """Send one request on a connection of its own; None if there is no response."""
+    try:
+        with closing(cluster.connection(node)) as connection:
+            return await connection.request(method, target, [*headers.items()], body, timeout_s)
+    except (Lost, NotSent):
+        return None
+
+
+def versioning(status: str) -> str:
+    """The document that gives a bucket's versioning this status."""
+    return xml(VersioningConfiguration=xml(Status=status))
+
+
+def xml(**elements: object) -> str:
+    """Elements with this content, one after the other."""
+    return "".join(f"<{name}>{content}</{name}>" for name, content in elements.items())
+
+
+def texts(answer: Response, name: str) -> list[str]:
+    """The text of each element of this name."""
+    return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]
