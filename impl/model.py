@@ -17,6 +17,7 @@ TOTAL_SLOTS: Final = 2048
 PATH_BYTES_MAX: Final = 1024
 INLINE_BODY_BYTES_MAX: Final = 64 * 1024
 PART_BYTES: Final = 8 * 1024 * 1024
+"""The largest part, and the default of `advanced.part_bytes`."""
 RECENT_WRITES_MAX: Final = 16
 SYSTEM_START: Final = "/"
 """The prefix of internal registers, which are not objects; no client's path begins with it."""

@@ -28,9 +28,6 @@ from impl.model import Register
 from impl.protocol import events
 from impl.protocol.acceptor import known
 
-BUFFER_BYTES_MAX: Final = 256 * 1024
-"""Buffered lines are also written out once they exceed this size."""
-
 ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
 """Called with each volatile event of the current request, and its id: this links the request's span to the trace."""
 
@@ -103,9 +100,10 @@ class FileTrace:
         now_ms: Callable[[], int],
         flushed: Callable[[int, int], None],
         disk: Disk | None = None,
+        buffer_bytes: int = 2**18,
     ) -> None:
         file = trace_file(directory, node_id, incarnation)
-        self._writer = _Lines(file, node_id, incarnation, 0, disk or RealDisk())
+        self._writer = _Lines(file, node_id, incarnation, 0, disk or RealDisk(), buffer_bytes)
         self._incarnation = incarnation
         self._now_ms = now_ms
         self._flushed = flushed
@@ -171,7 +169,8 @@ class FileTrace:
 class _Lines:
     """Numbers lines and appends them to a file, many in one write. If the file cannot be written, the process ends."""
 
-    def __init__(self, file: Path, node_id: str, incarnation: int, seq: int, disk: Disk) -> None:
+    def __init__(self, file: Path, node_id: str, incarnation: int, seq: int, disk: Disk, buffer_bytes: int) -> None:
+        self._buffer_bytes = buffer_bytes
         try:
             self._out = disk.open_to_append(file)
         except OSError as error:
@@ -192,7 +191,7 @@ class _Lines:
         line = b'%b%d,"time_ms":%d,%b%b\n' % (self._begin, seq, time_ms, committed, encoded[1:])
         self._lines.append(line)
         self._size_bytes += len(line)
-        if self._size_bytes > BUFFER_BYTES_MAX:
+        if self._size_bytes > self._buffer_bytes:
             self.flush()
         return f"{self._prefix}{seq}"
 
@@ -254,7 +253,7 @@ def complete(
     seq, time_ms, commit = _last_line(file, disk)
     missing = [(number, encoded) for number, encoded in left if number > commit]
     has_stop = bool(missing) and _cut_stop(file)
-    lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk())
+    lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk(), TAIL_BYTES)
     for number, encoded in missing:
         lines.add(encoded, time_ms, number, disk)
     if has_stop:

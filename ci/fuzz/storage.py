@@ -8,11 +8,11 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.errors import Damaged, InvalidArgument
 from impl.model import PATH_BYTES_MAX, Ballot, Head, Register
 from impl.storage.engine import Batch, CorruptRows, DiskScan, Engine, Put
 from impl.storage.engines import EngineOptions, open_engine
-from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 
@@ -78,7 +78,7 @@ def _compare(model: dict[str, Register], prefix: str, *engines: Engine) -> None:
         assert engine.read_all(list(model)) == model
         for with_heads in (True, False):
             rows, _ = engine.scan(
-                DiskScan(prefix, None, STEPS_MAX + 1, False, False, with_heads, SCAN_BYTES_MAX, False)
+                DiskScan(prefix, None, STEPS_MAX + 1, False, False, with_heads, ADVANCED_DEFAULTS.scan_bytes_max, False)
             )
             assert [path for path, _ in rows.registers] == wanted
 

@@ -15,8 +15,6 @@ from impl.cluster.wire import Frame, FrameKind, record
 from impl.errors import AmberioError, DiskFull, NeverWritten, Overloaded, PeerError
 from impl.protocol.messages import Failure
 
-PENDING_MAX: Final = 8192
-"""The most requests to one node that may wait for an answer."""
 PING_S: Final = 1.0
 SILENCE_S: Final = {"control": 3.0, "bulk": 20.0}
 """A connection that is silent for this long despite pings is closed; parts may have to wait for a disk."""
@@ -56,7 +54,7 @@ class Channel:
         if link is None:
             on_response(PeerError(f"{self._node} cannot be reached at {self._address[0]}:{self._address[1]}"))
             return None
-        if len(self._pending) >= PENDING_MAX:
+        if len(self._pending) >= self._endpoint.advanced.peer_queue_max:
             on_response(Overloaded(f"{len(self._pending)} questions to {self._node} wait for an answer already"))
             return None
         request_id = self._next_id()

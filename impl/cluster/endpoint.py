@@ -13,6 +13,7 @@ from impl.cluster.handshake import REASONS, LinkRefused, NodeIdentity, Reason
 from impl.cluster.liveness import Liveness
 from impl.cluster.secret import Secret
 from impl.cluster.wire import FrameKind
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Clock, Network, Random
 from impl.protocol.membership import Membership
 
@@ -111,8 +112,10 @@ class Endpoint:
         random: Random,
         network: Network,
         before_bytes: Callable[[], None] = lambda: None,
+        advanced: AdvancedSettings = ADVANCED_DEFAULTS,
     ) -> None:
         """`before_bytes` runs before each write to a link, so that trace events are written first."""
+        self.advanced = advanced
         self.identity = identity
         self.secret = secret
         self.disk_generations = disk_generations

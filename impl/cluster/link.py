@@ -148,7 +148,7 @@ class Link(asyncio.Protocol):
             self._out.clear()
             return
         self._before_bytes()
-        joined = records(self._seal, self._out)
+        joined = records(self._seal, self._out, self._endpoint.advanced.write_buffer_bytes)
         self._out.clear()
         self._counters.sent_bytes += len(joined)
         self._written_bytes += len(joined)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import structlog
 
@@ -15,10 +15,6 @@ from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError, DigestMismatch, as_ours
 from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Refused, Reply, Request
-
-PART_CONCURRENCY: Final = 4
-"""Parts of one link that may be in progress; beyond that, its socket is not read."""
-
 
 log = structlog.get_logger(__name__)
 
@@ -81,6 +77,7 @@ class PeerServer:
         parts: PartHandlers,
         node: NodeHandlers,
     ) -> None:
+        self._advanced = endpoint.advanced
         self._node = node
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
@@ -219,7 +216,9 @@ class PeerServer:
             else:
                 digest, part = request.digest, await self._parts.get(request.slot, request.digest)
             header = wire.PartHeader(request.slot, digest, len(part), request.shard)
-            await link.send_part(FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(part))
+            await link.send_part(
+                FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(part, self._advanced.piece_bytes)
+            )
         finally:
             self._busy(link, -1)
 
@@ -229,8 +228,8 @@ class PeerServer:
         now = before + more
         if now:
             self._parts_under_way[link] = now
-        if (before >= PART_CONCURRENCY) != (now >= PART_CONCURRENCY):
-            link.pause_receiving(now >= PART_CONCURRENCY)
+        if (before >= self._advanced.part_concurrency) != (now >= self._advanced.part_concurrency):
+            link.pause_receiving(now >= self._advanced.part_concurrency)
 
     def _begin(self, link: Link, request_id: int, work: Coroutine[Any, Any, None]) -> None:
         async def guarded() -> None:

@@ -57,10 +57,7 @@ class Seal:
 HEADER: Final = struct.Struct("!IIB")
 PAYLOAD_BYTES_MAX: Final = 64 * 1024 * 1024
 """The largest payload is a page of 1,000 heads with long lists of parts; a longer one is invalid."""
-PIECE_BYTES: Final = 256 * 1024
 RECORD: Final = struct.Struct(f"!I{TAG_BYTES}s")
-RECORD_BYTES: Final = 1024 * 1024
-"""Frames are combined into one record up to this size; a single frame may be longer."""
 
 
 class FrameKind(IntEnum):
@@ -230,20 +227,20 @@ def record(seal: Seal, frames: bytes) -> bytes:
     return RECORD.pack(len(frames), seal.tag(frames)) + frames
 
 
-def records(seal: Seal, frames: Sequence[bytes]) -> bytes:
+def records(seal: Seal, frames: Sequence[bytes], bytes_max: int) -> bytes:
     """Encode these frames in as few records as possible."""
     if len(frames) == 1:
         return record(seal, frames[0])
     joined = b"".join(frames)
-    if len(joined) <= RECORD_BYTES:
+    if len(joined) <= bytes_max:
         return record(seal, joined)
     return b"".join(record(seal, each) for each in frames)
 
 
-def pieces(part: bytes) -> list[memoryview]:
+def pieces(part: bytes, piece_bytes: int) -> list[memoryview]:
     """Split a part into pieces, without copying, so that sending can pause between them when the other side is slow."""
     view = memoryview(part)
-    return [view[at : at + PIECE_BYTES] for at in range(0, len(part), PIECE_BYTES)]
+    return [view[at : at + piece_bytes] for at in range(0, len(part), piece_bytes)]
 
 
 class BadFrame(Exception):

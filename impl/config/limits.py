@@ -4,12 +4,15 @@ from typing import Annotated, Final, Self
 
 import msgspec
 
-from impl.config.schema import GIB, KIB, MIB, Derived, Positive, Range, Seconds, Section
+from impl.config.schema import GIB, KIB, MIB, Agreed, Derived, Positive, Range, Seconds, Section
 from impl.config.source import Source
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES
 
 LAME_DUCK_S: Final = 7.0
 """More than HAProxy's three failed checks, 2 s apart, and less than the 10 s after which Docker kills a container."""
+
+_PageSize = Annotated[int, Range(2, 1000)]
+_Concurrency = Annotated[int, Range(1, 1024)]
 
 
 class HttpLimits(Section, frozen=True):
@@ -82,3 +85,118 @@ class Limits(HttpLimits, frozen=True):
             remedy = f"slow clients could use it up: for requests_max {self.requests_max} use {least} or more"
             source.error("uploads_bytes_max", self.uploads_bytes_max, remedy)
         return msgspec.structs.replace(self, uploads_bytes_max=max(least, self.uploads_bytes_max))
+
+
+class AdvancedSettings(Section, frozen=True):
+    """Internal page sizes, batch sizes, concurrency and queue lengths. They rarely need a change.
+
+    With other values a node is slower, uses more memory, or sheds load sooner. The simulator runs with very small ones.
+    """
+
+    part_bytes: Annotated[int, Range(INLINE_BODY_BYTES_MAX + 1, PART_BYTES), Agreed()] = PART_BYTES
+    """The size of the parts of a large body. Its ETag depends on this, so a retry at another node needs the same."""
+    piece_bytes: Annotated[int, Range(16 * KIB, 256 * KIB)] = 256 * KIB
+    """How much of a part is sent at a time. A slow client's piece does not count against `limits`."""
+    write_buffer_bytes: Annotated[int, Range(1, 256 * KIB)] = 256 * KIB
+    """How much is combined into one write, to a link between nodes or to the trace."""
+    scan_bytes_max: Annotated[int, Range(256, 8 * MIB)] = 8 * MIB
+    """The encoded heads in one node's response to a scan; a quarter of it during a move."""
+    scan_deletions_max: Annotated[int, Range(2, 10_000)] = 10_000
+    """The deletions in one scan that are not known to be on a write quorum. So many exist only after an outage."""
+    long_head_bytes: Annotated[int, Range(1, MIB)] = 8 * KIB
+    """SQLite reads a page with a longer head row by row. From half this size, unneeded versions are not decoded."""
+    list_page_paths: _PageSize = 1000
+    """The page size of the lists that the server makes for itself."""
+    seek_page_paths: _PageSize = 64
+    """The page size while a list skips common prefixes. Reading so many costs about as much as one more request."""
+    versions_page_paths: _PageSize = 100
+    """The page size of a list of versions, since a head with many versions is large."""
+    scan_page_rows: _PageSize = 500
+    """Rows read at a time by garbage collection, eviction and conversion, which act on few of them."""
+    job_page_rows: _PageSize = 256
+    """Rows read at a time by write-back, lifecycle and other jobs that may act on each."""
+    verify_page_rows: _PageSize = 64
+    """Rows read at a time with their bodies, by scrubbing and moves. A client's uncached read waits behind them."""
+    repair_batch: _PageSize = 1000
+    """Paths that replicas compare or recover at a time, and missing parts that one pass fetches."""
+    local_slots_batch: _Concurrency = 64
+    """Slots whose files a node lists at a time on its own disks."""
+    remote_slots_batch: _Concurrency = 16
+    """Slots whose files a node lists at a time on other nodes."""
+    parts_batch: Positive = 100_000
+    """Parts that garbage collection and eviction consider for each scan of all registers."""
+    stripes_batch: Annotated[int, Range(1, 50_000)] = 50_000
+    """Stripes in one request, for which a replica scans all its registers."""
+    conversion_batch: _Concurrency = 128
+    """Parts converted for each write of the head; fewer at a low rate, as only the grace period protects them."""
+    delivery_batch: Positive = 200
+    """Changes of one key that a pass delivers, so that a busy key does not delay the others."""
+    commit_batch: Positive = 1024
+    """Steps in one group commit."""
+    checkpoint_batch: Positive = 64
+    """Records or commits in the journal at which the engine `files` makes a checkpoint. Commits wait for it."""
+    rounds_batch: Annotated[int, Range(2, 2**20)] = 100_000
+    """Ballot rounds that are reserved with one durable write."""
+    read_concurrency: _Concurrency = 32
+    """Paths read concurrently from a quorum, by a move or by a list whose replicas disagree."""
+    job_concurrency: _Concurrency = 16
+    """Concurrent operations of a rebuild, an import, an eviction, and the removal of tombstones or uploads."""
+    heal_concurrency: _Concurrency = 8
+    """Paths healed concurrently. More would hardly heal faster, and would slow down clients."""
+    part_concurrency: _Concurrency = 4
+    """Parts in progress on one link between nodes, and stripes repaired concurrently."""
+    delivery_concurrency: _Concurrency = 8
+    """Keys delivered concurrently to one target. After as many failures, a bucket waits for the next pass."""
+    lifecycle_concurrency: _Concurrency = 4
+    """Objects that lifecycle rules change concurrently."""
+    path_queue_max: Positive = 256
+    """Requests that may wait for one path. Like all queues, it refuses further ones."""
+    peer_queue_max: Positive = 8192
+    """Requests to one other node that may wait for a response."""
+    accept_queue_max: Positive = 1024
+    """Heads that may wait at a replica for their parts."""
+    commit_queue_max: Positive = 8192
+    """Steps that may wait for a commit on one disk."""
+    read_queue_max: Positive = 8192
+    """Uncached paths that may wait to be read from one disk; more than `job_concurrency`."""
+    replica_lag_bytes_max: Positive = 32 * MIB
+    """Parts in flight to one replica. Once a quorum has a part, a replica above this is skipped."""
+    leases_max: Positive = 16_384
+    """Paths for which a node keeps the fast path of writes, and paths on which it grants read leases."""
+    lease_bytes_max: Positive = 32 * MIB
+    """Memory for the inline bodies of paths on the fast path."""
+    read_leases_max: Positive = 1024
+    """Read leases that a node holds. Each may keep an inline body in memory."""
+    read_repairs_max: Positive = 256
+    """Read repairs in progress. Anti-entropy finds the paths of any others."""
+    hints_max: Positive = 10_000
+    """Queued hints about damaged stripes, bodies to convert, or chosen deletions. Scans find any others."""
+    shipment_timers_max: Positive = 10_000
+    """Paths for which write-back tracks a delay or a retry."""
+    grace_timers_max: Positive = 200_000
+    """Tombstones, unreferenced parts and unfinalized shipments, each, whose grace period runs. Others wait."""
+    shard_timers_max: Positive = 100_000
+    """The same for unreferenced shards."""
+    recent_parts_max: Positive = 100_000
+    """Parts whose last use is tracked for eviction. Others count as unused since the start."""
+    checksum_block_bytes: Annotated[int, Range(512, MIB)] = 64 * KIB
+    """The blocks by which a range of a part is verified, once the whole part has been."""
+    checksum_parts_max: Positive = 8192
+    """Parts whose block checksums are cached: by default about 10 MiB for 64 GiB."""
+    shard_lookups_max: Annotated[int, Range(0, 2**20)] = 32
+    """To find more stripes than this, a node lists their directory first."""
+    eviction_failures_max: Positive = 64
+    """An eviction pass ends once the archive has failed to confirm this many paths."""
+    receiver_wait_s: Annotated[float, Range(0)] = 30.0
+    """How long a dead node's slots wait for a receiver that is down. With a substitute, they are copied twice."""
+    scrub_checkpoint_s: Seconds = 10.0
+    """The interval at which the scrubber records its position."""
+
+    def validated(self, source: Source) -> Self:
+        if self.read_queue_max <= self.job_concurrency:
+            remedy = f"a node would refuse its own rebuild; use more than job_concurrency, {self.job_concurrency}"
+            source.error("read_queue_max", self.read_queue_max, remedy)
+        return self
+
+
+ADVANCED_DEFAULTS: Final = AdvancedSettings()

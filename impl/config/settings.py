@@ -25,7 +25,7 @@ from impl.config.cluster import (
     Replication,
     check_nodes,
 )
-from impl.config.limits import LAME_DUCK_S, Limits
+from impl.config.limits import ADVANCED_DEFAULTS, LAME_DUCK_S, AdvancedSettings, Limits
 from impl.config.monitoring import (
     AuditSettings,
     LoggingSettings,
@@ -83,6 +83,7 @@ class Settings(Section, frozen=True):
     audit: AuditSettings = AuditSettings()
     trace: TraceSettings = TraceSettings()
     limits: Limits = Limits()
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
     def node(self, node_id: str | None) -> NodeSettings:
         """The settings of one node; None means the only one. Raises ConfigError if there is no such node."""

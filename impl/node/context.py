@@ -77,8 +77,8 @@ class NodeContext:
             return room.has_space_for_parts(directories[slot])
 
         layout = MultiDiskLayout(directories)
-        self.parts = PartStore(layout, bodies, has_free_space)
-        self.shards = ShardStore(layout, bodies, has_free_space)
+        self.parts = PartStore(layout, bodies, has_free_space, settings.advanced)
+        self.shards = ShardStore(layout, bodies, has_free_space, settings.advanced)
 
         node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
         are_enough = partial(may_count, topology.groups, node_id)
@@ -96,6 +96,7 @@ class NodeContext:
             random=self.random,
             network=environment.network,
             before_bytes=tracer.flush,
+            advanced=settings.advanced,
         )
         self.endpoint.carry(self.epochs)
         self.peers = Peers(self.endpoint, others)

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import Protocol
 
+from impl.config.limits import AdvancedSettings
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -206,6 +207,8 @@ class Node(ObjectWriter, Protocol):
     def node_id(self) -> str: ...
     @property
     def cluster_id(self) -> str: ...
+    @property
+    def advanced(self) -> AdvancedSettings: ...
     @property
     def incarnation(self) -> int: ...
     def disks(self) -> Mapping[int, DiskStatus]: ...

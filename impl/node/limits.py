@@ -2,17 +2,8 @@
 
 import msgspec
 
-PATH_WAITERS_MAX = 256
-"""Requests that may queue for one path; any further ones are refused."""
-LEASES_MAX = 16_384
-LEASE_BYTES_MAX = 32 * 1024 * 1024
-"""Limits on the paths that keep a fast path, and on the inline bodies that these hold."""
-ROUNDS_BLOCK = 100_000
-"""Ballot rounds reserved durably at a time: one fsync for that many proposals."""
 PARTS_IN_FLIGHT_MAX = 2
 """Parts of one upload that may be in flight to a quorum at once: bounds its memory to about three parts."""
-BEHIND_BYTES_MAX = 32 * 1024 * 1024
-"""Bytes of parts in flight to one replica. Once a quorum has a part, a replica that is over this limit is skipped."""
 
 
 class Memory(msgspec.Struct, frozen=True):

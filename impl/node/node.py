@@ -83,6 +83,7 @@ class Node:
 
     def __init__(self, context: NodeContext, requests: Requests, tiering: Tiering | None) -> None:
         self.node_id = context.topology.node_id
+        self.advanced = context.settings.advanced
         self.cluster_id = context.topology.identity.cluster_id
         self.incarnation = context.topology.identity.incarnation
         self._locate = context.topology.locate

@@ -7,15 +7,16 @@ has a round above any other. Giving each life a range of its own (`life << 40`) 
 above other ballots would end up in the range of a later one.
 """
 
+from impl.config.limits import AdvancedSettings
 from impl.model import Ballot
-from impl.node.limits import ROUNDS_BLOCK
 from impl.storage.records import NodeRecords
 
 
 class Rounds:
     """Issues the ballots of one life of a node. Rounds of a block that a crash leaves unused are skipped."""
 
-    def __init__(self, node_id: str, records: NodeRecords) -> None:
+    def __init__(self, node_id: str, records: NodeRecords, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._node_id = node_id
         self._records = records
         self._disk_generation = records.disk_generation
@@ -48,7 +49,7 @@ class Rounds:
 
     @property
     def _block(self) -> int:
-        return ROUNDS_BLOCK * self._step
+        return self._advanced.rounds_batch * self._step
 
     def _own(self, at_least: int) -> int:
         """The first round of this life that is not below `at_least`."""

@@ -88,7 +88,7 @@ class NodeRuntime(JobGroup):
         self.liveness = context.liveness
         self.failed = context.store.disks.failed
         self.flush = context.tracer.flush
-        self.replica = Local(context.store, context.parts)
+        self.replica = Local(context.store, context.parts, context.settings.advanced)
         self._striping: Striping
 
         # Bodies. A node's calls about shards may go to itself, so they lead back up, as those of other nodes do.
@@ -97,11 +97,15 @@ class NodeRuntime(JobGroup):
         self._uploads = uploads = Uploads(
             context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
         )
-        fetcher = Fetcher(archive.tier, context.store.queries, context.parts, archive) if archive else None
+        fetcher = (
+            Fetcher(archive.tier, context.store.queries, context.parts, archive, context.settings.advanced)
+            if archive
+            else None
+        )
 
         # The replica
-        self._leases = ReadLeases(clock)
-        grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock)
+        self._leases = ReadLeases(clock, context.settings.advanced)
+        grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock, context.settings.advanced)
         context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
         pinning = PartPinning(
             context,

@@ -11,7 +11,6 @@ from impl.node.interface import Node, ObjectNode
 from impl.protocol.change import Condition
 from impl.services.rules.bucket import Bucket
 
-PAGE: Final = 1000
 AMEND_ATTEMPTS_MAX: Final = 16
 WAITING_MAX: Final = 256
 """How many changes of one path may be queued or running; further ones get Overloaded."""
@@ -62,7 +61,7 @@ async def walk(
     `with_older`: all paths that have a version, with all their versions.
     """
     while True:
-        page = await node.list(start, limit or PAGE, after, False, with_older)
+        page = await node.list(start, limit or node.advanced.list_page_paths, after, False, with_older)
         for item in page.items:
             yield item
         if (after := page.next_after) is None:
@@ -75,14 +74,18 @@ def is_ours(node: Node, path: str) -> bool:
 
 
 async def visible_page(
-    read_page: Callable[[str | None, int], Awaitable[Page[Item]]], bucket: Bucket | None, after: str | None, limit: int
+    read_page: Callable[[str | None, int], Awaitable[Page[Item]]],
+    bucket: Bucket | None,
+    after: str | None,
+    limit: int,
+    skip_limit: int,
 ) -> tuple[list[Item], str | None]:
     """Up to `limit` items, and the path to continue after. Neither reveals a tombstone that `bucket` has inherited."""
     rows, after = await read_page(after, limit)
     if bucket is None:
         return [item for _, _, item in rows], after
     while not (visible := [(path, item) for path, head, item in rows if not bucket.inherited(head)]) and after:
-        rows, after = await read_page(after, PAGE)
+        rows, after = await read_page(after, skip_limit)
     shown = visible[:limit]
     return [item for _, item in shown], shown[-1][0] if after or len(visible) > limit else None
 

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import Final
 
+from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, DiskFull
 from impl.protocol.acceptor import raised_floors
 from impl.storage.disks import DataDisk
@@ -17,11 +18,7 @@ from impl.storage.steps import PendingStep
 from impl.storage.watermarks import StoredWatermarks
 from impl.trace import Tracer
 
-QUEUE_JOBS_MAX: Final = 8192
-GROUP_JOBS_MAX: Final = 1024
 QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024
-PROMISED_BLOCK: Final = 2**16
-"""The counter PROMISED is raised by this much at a time, so that few commits write it."""
 
 
 class GroupCommits:
@@ -41,7 +38,9 @@ class GroupCommits:
         is_tiered: Callable[[str], bool],
         publish: Callable[[DataDisk, list[PendingStep], float], None],
         refuse: Callable[[DataDisk, list[PendingStep], AmberioError, bool], None],
+        advanced: AdvancedSettings,
     ) -> None:
+        self._advanced = advanced
         self._loop = loop
         self._disk = disk
         self._watermarks = watermarks
@@ -61,7 +60,7 @@ class GroupCommits:
     @property
     def is_full(self) -> bool:
         """Has the queue reached its limit of jobs or bytes?"""
-        return self.jobs >= QUEUE_JOBS_MAX or self.size_bytes >= QUEUE_BYTES_MAX
+        return self.jobs >= self._advanced.commit_queue_max or self.size_bytes >= QUEUE_BYTES_MAX
 
     def add(self, job: PendingStep) -> None:
         """Append a step to the queue."""
@@ -89,7 +88,7 @@ class GroupCommits:
         self._is_committing = True
         self._tracer.flush()
         watermark, prune = self._watermarks.next_of(self._disk), self._disk.last_traced
-        count = GROUP_JOBS_MAX
+        count = self._advanced.commit_batch
         if self._is_disk_full:  # steps that a full disk still takes must not fail with the others
             count = len(tuple(next(groupby(self._outgoing[:count], key=lambda job: job.may_use_reserve))[1]))
         group, self._outgoing = self._outgoing[:count], self._outgoing[count:]
@@ -135,7 +134,7 @@ class GroupCommits:
         numbers = {WATERMARK: watermark} if watermark else {}
         promised_round = max(job.step.register.promised.round for job in newest.values())
         if promised_round > state.number(PROMISED):
-            numbers[PROMISED] = promised_round + PROMISED_BLOCK
+            numbers[PROMISED] = promised_round + self._advanced.rounds_batch
         batch = Batch(
             puts=[Put(job.path, job.slot, job.step.register, self._is_tiered(job.path)) for job in kept],
             gone=gone,

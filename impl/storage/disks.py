@@ -19,6 +19,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
 from impl.model import TOTAL_SLOTS, slot_of
 from impl.protocol.placement import place_on_disks
@@ -61,6 +62,7 @@ class StoreOptions:
     """Does this path go to the archive?"""
     is_only_copy: Callable[[], bool] = lambda: False
     """True while no other node has a replica of any slot. A corrupt row is then lost for good, and lists omit it."""
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
     def slot_of(self, path: str) -> int:
         return slot_of(path, self.total_slots)

@@ -23,6 +23,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 import structlog
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, InternalError, NothingWritten
 from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.storage.disk_labels import DiskEntry
@@ -128,6 +129,7 @@ class DiskScan(msgspec.Struct, frozen=True):
     bytes_max: int
     may_skip: bool
     may_pack: bool = False
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
 
 class Loaded(msgspec.Struct, frozen=True, gc=False):
@@ -199,7 +201,7 @@ class View(Protocol):
         ...
 
     def waiting(self) -> Waiting: ...
-    def at(self, paths: Sequence[str]) -> Rows: ...
+    def at(self, paths: Sequence[str], bytes_max: int) -> Rows: ...
     def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]: ...
     def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]: ...
     def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage: ...

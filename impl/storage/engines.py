@@ -12,6 +12,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import ConfigError
 from impl.storage.engine import Engine
@@ -29,6 +30,7 @@ class EngineOptions:
     disk: Disk
     budget: MemoryQuota
     may_migrate: bool = True
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
 
 @dataclass(frozen=True)
@@ -54,7 +56,9 @@ ENGINES: Final[Mapping[str, EngineType]] = {
     "memory": EngineType(
         "incarnation", lambda file, opening: MemoryEngine(file, opening.disk, opening.budget), is_durable=False
     ),
-    "files": EngineType("files", lambda directory, opening: KeyValueEngine(FilesBackend(directory, opening.disk))),
+    "files": EngineType(
+        "files", lambda directory, opening: KeyValueEngine(FilesBackend(directory, opening.disk, opening.advanced))
+    ),
 }
 
 

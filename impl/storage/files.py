@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.storage.keyvalue.backend import Changes
@@ -28,8 +29,6 @@ from impl.storage.layout import replacement
 
 CHECKPOINT_S: Final = 1.0
 """How long records may lag behind the journal."""
-PENDING_MAX: Final = 64
-"""A checkpoint is due at once with so many records to write, or commits in the journal: commits wait for it."""
 SUFFIX: Final = ".rec"
 CHECKPOINT: Final = "checkpoint"
 NAME_BYTES_MAX: Final = 200
@@ -70,7 +69,8 @@ def key_of(name: str) -> str | None:
 class FilesBackend:
     """Implements `keyvalue.backend.Backend`, which documents it. Raises Damaged, ConfigError, DiskFull."""
 
-    def __init__(self, directory: Path, disk: Disk) -> None:
+    def __init__(self, directory: Path, disk: Disk, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
+        self._advanced = advanced
         self.place = directory
         self._disk = disk
         self._records = directory / "records"
@@ -126,7 +126,7 @@ class FilesBackend:
 
     def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
         is_short = log_bytes_max is not None and self._journal_bytes >= log_bytes_max
-        if is_short or max(len(self._pending), self._last - self._checkpointed) >= PENDING_MAX:
+        if is_short or max(len(self._pending), self._last - self._checkpointed) >= self._advanced.checkpoint_batch:
             return 0.0
         return CHECKPOINT_S if self._pending else None
 

@@ -15,10 +15,6 @@ import msgspec
 from impl.model import Ballot, Head, Packed, Register, Rows
 from impl.summary import Summary, abridged_head
 
-SCAN_BYTES_MAX: Final = 8 * 1024 * 1024
-"""The most bytes of encoded heads that one scan returns."""
-DELETIONS_MAX: Final = 10_000
-"""The most deletions in one scan that are not known to be on a write quorum; so many exist only after an outage."""
 TOMBSTONE: Final = 1
 MARKER: Final = 2
 """How a path is deleted, as far as this replica has accepted."""

@@ -28,6 +28,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.bodies import shard
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.layout import STRIPING, PartLayout
@@ -49,6 +50,7 @@ class PartStore(Collector):
         layout: PartLayout,
         disk: Disk,
         has_free_space: Callable[[int], bool] = lambda _: True,
+        advanced: AdvancedSettings = ADVANCED_DEFAULTS,
     ) -> None:
         """`has_free_space` returns whether the disk of a slot may take parts; it may block."""
         self._has_free_space = has_free_space
@@ -61,8 +63,8 @@ class PartStore(Collector):
         self._corrupt = 0
         self._collected = 0
         self._collected_bytes = 0
-        self.uses = Uses()
-        self.verified = BlockChecksums()
+        self.uses = Uses(advanced)
+        self.verified = BlockChecksums(advanced)
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
         self._unfinalized: Counter[Part] = Counter()
         self._lock = threading.Lock()
@@ -197,7 +199,7 @@ class PartStore(Collector):
         return part
 
     def _get_span(self, slot: int, digest: str, span: range) -> bytes | None:
-        blocks = covering(span)
+        blocks = self.verified.covering(span)
         try:
             content = self._disk.read(self._layout.parts(slot) / digest, blocks)
         except OSError:
@@ -326,8 +328,10 @@ class ShardStore(PartStore):
 
     is_name = shard.NAME.fullmatch
 
-    def __init__(self, layout: PartLayout, disk: Disk, has_free_space: Callable[[int], bool]) -> None:
-        super().__init__(_Beside(layout), disk, has_free_space)
+    def __init__(
+        self, layout: PartLayout, disk: Disk, has_free_space: Callable[[int], bool], advanced: AdvancedSettings
+    ) -> None:
+        super().__init__(_Beside(layout), disk, has_free_space, advanced)
         self._marker = layout.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None
         """Has this node ever had anything to do with stripes?"""
@@ -361,21 +365,15 @@ class ShardStore(PartStore):
         return self._right(slot, name)
 
 
-BLOCK_BYTES: Final = 64 * 1024
-PARTS_MAX: Final = 8192
-"""The most parts whose checksums are kept: about 10 MiB for 64 GiB."""
 _CHECKSUM_BYTES: Final = 8
-
-
-def covering(span: range) -> range:
-    """The bytes of the blocks that contain these bytes."""
-    return range(span.start - span.start % BLOCK_BYTES, span.stop + -span.stop % BLOCK_BYTES)
 
 
 class BlockChecksums:
     """By the digest of the part; the least recently used are dropped. Thread-safe."""
 
-    def __init__(self) -> None:
+    def __init__(self, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
+        self._block_bytes = advanced.checksum_block_bytes
         self._lock = threading.Lock()
         self._of_parts: OrderedDict[str, bytes] = OrderedDict()
 
@@ -384,16 +382,16 @@ class BlockChecksums:
 
     def learn(self, digest: str, part: bytes) -> None:
         """Keep the checksums of a part that matches its digest."""
-        checksums = _checksums(part)
+        checksums = self._checksums(part)
         with self._lock:
             self._of_parts[digest] = checksums
-            if len(self._of_parts) > PARTS_MAX:
+            if len(self._of_parts) > self._advanced.checksum_parts_max:
                 self._of_parts.popitem(last=False)
 
     def confirm(self, digest: str, blocks: range, content: bytes) -> bool:
         """Is this the content of these whole blocks? If not, the part must be verified anew."""
-        found = _checksums(content)
-        first, end = (place // BLOCK_BYTES * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
+        found = self._checksums(content)
+        first, end = (place // self._block_bytes * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
         with self._lock:
             known = self._of_parts.pop(digest, None)
             if known is None or known[first:end] != found:
@@ -401,7 +399,12 @@ class BlockChecksums:
             self._of_parts[digest] = known
             return True
 
+    def covering(self, span: range) -> range:
+        """The bytes of the blocks that contain these bytes."""
+        return range(span.start - span.start % self._block_bytes, span.stop + -span.stop % self._block_bytes)
 
-def _checksums(content: bytes) -> bytes:
-    view = memoryview(content)
-    return b"".join(xxhash.xxh3_64_digest(view[at : at + BLOCK_BYTES]) for at in range(0, len(view), BLOCK_BYTES))
+    def _checksums(self, content: bytes) -> bytes:
+        view = memoryview(content)
+        return b"".join(
+            xxhash.xxh3_64_digest(view[at : at + self._block_bytes]) for at in range(0, len(view), self._block_bytes)
+        )

@@ -19,7 +19,7 @@ from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, U
 from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.engine import Batch, CorruptRow, CorruptRows, DiskScan, Loaded, View
-from impl.storage.listing import SCAN_BYTES_MAX, merged, unpacked
+from impl.storage.listing import merged, unpacked
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -54,6 +54,7 @@ class Queries:
     """The queries of one node. Corrupt rows that they find are rewritten or recovered."""
 
     def __init__(self, disks: DiskSet, options: StoreOptions) -> None:
+        self._advanced = options.advanced
         self._disks = disks
         self._options = options
 
@@ -79,18 +80,22 @@ class Queries:
         Registers may then lack all but the accepted ballot and head; without `with_heads`, the head, too.
         """
         return await self._scan(
-            DiskScan(prefix, after, limit, with_older, with_tombstones, with_heads, *self._bounds())
+            DiskScan(
+                prefix, after, limit, with_older, with_tombstones, with_heads, *self._bounds(), advanced=self._advanced
+            )
         )
 
     async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
         """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
         return await self._scan(
-            DiskScan(prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True)
+            DiskScan(
+                prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True, advanced=self._advanced
+            )
         )
 
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
-        pages = await self._by_path(paths, str, lambda own, view: view.at(own))
+        pages = await self._by_path(paths, str, lambda own, view: view.at(own, self._advanced.scan_bytes_max))
         return Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
 
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
@@ -162,7 +167,7 @@ class Queries:
         return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
 
     async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
-        """Record the digest of a part that caches the body of an imported object, whose head names no parts."""
+        """Record the digest of the part that caches an imported body from the offset `part`. Its head names none."""
         await self._disks.of_path(path).commit(lambda _: Batch(imported=[(path, etag, part, digest)]))
 
     async def imported_part(self, path: str, etag: str, part: int) -> str | None:
@@ -195,7 +200,7 @@ class Queries:
 
     def _bounds(self) -> tuple[int, bool]:
         """`DiskScan.bytes_max` and `DiskScan.may_skip` for each disk; together their pages are one response."""
-        return SCAN_BYTES_MAX // len(self._disks.all), self._options.is_only_copy()
+        return self._advanced.scan_bytes_max // len(self._disks.all), self._options.is_only_copy()
 
     async def _scan(self, scan: DiskScan) -> Rows:
         async def of_disk(disk: DataDisk) -> Rows:

@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import structlog
 from msgspec.structs import replace
@@ -43,11 +43,6 @@ from impl.storage.steps import Committed, Decide, OnCommitted, OnRead, PendingSt
 from impl.storage.watermarks import StoredWatermarks
 from impl.trace import Tracer
 
-READS_MAX: Final = 8192
-"""The most cold paths that may wait for the reader thread of one disk."""
-REWRITE_CONCURRENCY: Final = 1024
-"""How many registers are rewritten together after a repair: far fewer than may wait for the disk."""
-
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
@@ -68,6 +63,7 @@ class Registers(Collector):
     """Reads and changes the register of one path at a time."""
 
     def __init__(self, disks: DiskSet, watermarks: StoredWatermarks, options: StoreOptions) -> None:
+        self._advanced = options.advanced
         self.digests = SlotDigests(disks)
         self.backlog = Backlog(options.is_tiered)
         self._disks = disks
@@ -105,6 +101,7 @@ class Registers(Collector):
                 is_tiered=self._is_tiered,
                 publish=self._publish,
                 refuse=self._refuse,
+                advanced=self._advanced,
             )
 
     async def drain(self, disk: DataDisk) -> None:
@@ -201,7 +198,7 @@ class Registers(Collector):
         if path in cold:
             cold[path].append(found)
             return
-        if len(cold) >= READS_MAX:
+        if len(cold) >= self._advanced.read_queue_max:
             found(Overloaded(f"{len(cold)} reads wait for the disk already; slow down"))
             return
         cold[path] = [found]
@@ -478,8 +475,10 @@ class Registers(Collector):
         async def rewrite_all() -> None:
             if earlier is not None:
                 await earlier
-            for first in range(0, len(lost), REWRITE_CONCURRENCY):
-                await asyncio.gather(*map(self.rewrite, lost[first : first + REWRITE_CONCURRENCY]))
+            # far fewer than may wait for the disk
+            batch = max(1, min(self._advanced.read_queue_max, self._advanced.commit_queue_max) // 8)
+            for first in range(0, len(lost), batch):
+                await asyncio.gather(*map(self.rewrite, lost[first : first + batch]))
             await self._commits[disk].idle()
             self.digests.compute(self._loop, disk)
 

@@ -11,13 +11,8 @@ a use has taken off, and the other would delete it on a judgement from before th
 import threading
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Final
 
-UNUSED_MAX: Final = 100_000
-"""The most parts remembered as unused; others wait until some of these are collected."""
-
-RECENT_MAX: Final = 100_000
-"""The most parts whose last use is remembered; others count as not used since the start."""
+from impl.config.limits import AdvancedSettings
 
 Part = tuple[int, str]
 """A part's slot and its digest."""
@@ -26,7 +21,8 @@ Part = tuple[int, str]
 class Uses:
     """The uses of one node's parts. Thread-safe."""
 
-    def __init__(self) -> None:
+    def __init__(self, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._lock = threading.Lock()
         self._holds: Counter[Part] = Counter()
         self._unused_since_s: dict[Part, float] = {}
@@ -45,7 +41,7 @@ class Uses:
             self._to_evict.discard(part)
             self._recent[part] = None
             self._recent.move_to_end(part)
-            if len(self._recent) > RECENT_MAX:
+            if len(self._recent) > self._advanced.recent_parts_max:
                 self._recent.popitem(last=False)
 
     def oldest_first(self, parts: Iterable[Part]) -> list[Part]:
@@ -88,7 +84,7 @@ class Uses:
             for part in named:
                 self._unused_since_s.pop(part, None)
             for part in unused:
-                if part not in self._holds and len(self._unused_since_s) < UNUSED_MAX:
+                if part not in self._holds and len(self._unused_since_s) < self._advanced.grace_timers_max:
                     self._unused_since_s.setdefault(part, now_s)
             return {part: self._unused_since_s[part] for part in unused if part in self._unused_since_s}
 

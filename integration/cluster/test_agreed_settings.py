@@ -103,6 +103,15 @@ MAY_DIFFER = {
         log: timeout_s bytes_max lease_s ship_every_s segment_bytes ship_concurrency trim_after_s fanout drill_every_s
         log: hot_bytes pool_bytes
         init_scan: page_size
+        advanced: piece_bytes write_buffer_bytes scan_bytes_max scan_deletions_max long_head_bytes list_page_paths
+        advanced: seek_page_paths versions_page_paths scan_page_rows job_page_rows verify_page_rows repair_batch
+        advanced: local_slots_batch remote_slots_batch parts_batch stripes_batch conversion_batch delivery_batch
+        advanced: commit_batch checkpoint_batch rounds_batch read_concurrency job_concurrency heal_concurrency
+        advanced: part_concurrency delivery_concurrency lifecycle_concurrency path_queue_max peer_queue_max
+        advanced: accept_queue_max commit_queue_max read_queue_max replica_lag_bytes_max leases_max lease_bytes_max
+        advanced: read_leases_max read_repairs_max hints_max shipment_timers_max grace_timers_max shard_timers_max
+        advanced: recent_parts_max checksum_block_bytes checksum_parts_max shard_lookups_max eviction_failures_max
+        advanced: receiver_wait_s scrub_checkpoint_s
     """,
 }
 """The settings that nodes need not agree on, by reason. Each line has a section, and keys in it."""

@@ -13,7 +13,6 @@ from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.rotation import Rotation
-from impl.services.registers import PAGE
 from impl.services.rules.bucket import of_head, path_of
 
 if TYPE_CHECKING:
@@ -121,7 +120,9 @@ class LogAdmin:
         owner = (await self._buckets.require(name)).owner
         if self._buckets.is_root(owner):
             return
-        async with aclosing(self._log().objects.heads(f"{name}/", None, at, PAGE)) as heads:
+        async with aclosing(
+            self._log().objects.heads(f"{name}/", None, at, self._node.advanced.list_page_paths)
+        ) as heads:
             async for path, head in heads:
                 if head.version_ids:
                     raise InvalidArgument(

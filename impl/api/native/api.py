@@ -318,7 +318,7 @@ class NativeApi:
             return [(path, head, _item(path, head)) for path, head in listing.items], listing.next_after
 
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
-        items, after = await visible_page(read_page, request.bucket, after, limit)
+        items, after = await visible_page(read_page, request.bucket, after, limit, self._node.advanced.list_page_paths)
         return json_response(200, ListResponse(items, None if after is None else arguments.encode_cursor(after)))
 
     # -- the cluster, as a client may see it

@@ -117,7 +117,7 @@ class ArchiveApi:
             return [(row.path, row.head, row) for row in rows], next_after
 
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
-        found, after = await visible_page(read_page, request.bucket, after, limit)
+        found, after = await visible_page(read_page, request.bucket, after, limit, self._node.advanced.list_page_paths)
         cursor = None if after is None else arguments.encode_cursor(after)
         return json_response(200, IndexResponse([_item(indexed) for indexed in found], cursor))
 

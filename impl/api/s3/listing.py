@@ -17,14 +17,13 @@ import msgspec
 
 from impl.api.http.arguments import is_number
 from impl.api.s3.wire.names import KEY_BYTES_MAX
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.s3_errors import InvalidArgument
 
 ENTRIES_MAX: Final = 1000
 PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1
 """The most that is requested from a source at once: the largest page, plus one to see whether there is more."""
 
-SEEK_ITEMS: Final = 64
-"""The page size while common prefixes are being skipped: reading so many costs about as much as one more request."""
 
 _TOKEN_VERSION: Final = b"\x01"
 _TOKEN_CHARS_MAX: Final = 2048
@@ -79,7 +78,13 @@ class _Entry(msgspec.Struct, Generic[T], frozen=True):
 
 
 async def list_keys(
-    source: PageSource[T], *, prefix: str, delimiter: str, marker: str | None, max_keys: int
+    source: PageSource[T],
+    *,
+    prefix: str,
+    delimiter: str,
+    marker: str | None,
+    max_keys: int,
+    seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> KeyPage[T]:
     """ListObjects, v1 and v2. An empty delimiter is none. `marker` is v1's, v2's start-after, or from a token."""
     items: list[tuple[str, T]] = []
@@ -89,7 +94,7 @@ async def list_keys(
     if not delimiter:
         return await _flat(source, prefix, marker or None, max_keys)
     last = ""
-    async with aclosing(_entries(source, prefix, delimiter, marker, max_keys + 1)) as entries:
+    async with aclosing(_entries(source, prefix, delimiter, marker, max_keys + 1, seek_items)) as entries:
         async for entry in entries:
             if len(items) + len(groups) == max_keys:
                 return KeyPage(items, groups, last)
@@ -120,6 +125,7 @@ async def list_versions(
     key_marker: str | None,
     version_id_marker: str | None,
     max_keys: int,
+    seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> NestedPage[T]:
     """ListObjectVersions. For each key, the source returns (version id, version) pairs, newest first.
 
@@ -137,7 +143,9 @@ async def list_versions(
         passed = next((place for place, (name, _) in enumerate(versions) if name == version_id_marker), -1)
         return versions[passed + 1 :]
 
-    return await _list_nested(source, prefix, delimiter, key_marker, older if version_id_marker else None, max_keys)
+    return await _list_nested(
+        source, prefix, delimiter, key_marker, older if version_id_marker else None, max_keys, seek_items
+    )
 
 
 async def list_uploads(
@@ -148,6 +156,7 @@ async def list_uploads(
     key_marker: str | None,
     upload_id_marker: str | None,
     max_uploads: int,
+    seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> NestedPage[T]:
     """ListMultipartUploads. For each key, the source returns (upload id, upload) pairs, ordered by id."""
 
@@ -155,7 +164,7 @@ async def list_uploads(
         return [pair for pair in uploads if upload_id_marker is None or pair[0] > upload_id_marker]
 
     rest = above if key_marker and upload_id_marker else None
-    return await _list_nested(source, prefix, delimiter, key_marker, rest, max_uploads)
+    return await _list_nested(source, prefix, delimiter, key_marker, rest, max_uploads, seek_items)
 
 
 class _Nested(msgspec.Struct, Generic[T], frozen=True):
@@ -177,13 +186,14 @@ async def _list_nested(
     key_marker: str | None,
     rest: _Rest[T] | None,
     max_items: int,
+    seek_items: int,
 ) -> NestedPage[T]:
     items: list[tuple[str, str, T]] = []
     groups: list[str] = []
     if max_items == 0:
         return NestedPage(items, groups, None, None)
     last: _Nested[T] | None = None
-    async with aclosing(_nested(source, prefix, delimiter, key_marker, rest, max_items + 1)) as entries:
+    async with aclosing(_nested(source, prefix, delimiter, key_marker, rest, max_items + 1, seek_items)) as entries:
         async for entry in entries:
             if last and len(items) + len(groups) == max_items:
                 return NestedPage(items, groups, last.key, last.id)
@@ -202,13 +212,14 @@ async def _nested(
     key_marker: str | None,
     rest: _Rest[T] | None,
     wanted: int,
+    seek_items: int,
 ) -> AsyncGenerator[_Nested[T], None]:
     if rest and key_marker and key_marker.startswith(prefix) and not _group(key_marker, prefix, delimiter):
         first = await source(key_marker, None, 1)
         if first.items and first.items[0][0] == key_marker:
             for name, value in rest(first.items[0][1]):
                 yield _Nested(key_marker, name, (value,))
-    async with aclosing(_entries(source, prefix, delimiter, key_marker, wanted)) as entries:
+    async with aclosing(_entries(source, prefix, delimiter, key_marker, wanted, seek_items)) as entries:
         async for entry in entries:
             if entry.value is None:
                 yield _Nested(entry.name, None, None)
@@ -218,12 +229,12 @@ async def _nested(
 
 
 async def _entries(
-    source: PageSource[T], prefix: str, delimiter: str, marker: str | None, wanted: int
+    source: PageSource[T], prefix: str, delimiter: str, marker: str | None, wanted: int, seek_items: int
 ) -> AsyncGenerator[_Entry[T], None]:
     """The entries after the marker, in order. `wanted` is roughly how many will be consumed."""
     passing = _group(marker, prefix, delimiter) if marker else None
     after = past(passing) if passing else marker or None
-    limit, items_an_entry = SEEK_ITEMS if delimiter else PAGE_ITEMS_MAX, 1
+    limit, items_an_entry = seek_items if delimiter else PAGE_ITEMS_MAX, 1
     while True:
         page = await source(prefix, after, min(limit, max(wanted, 1) * items_an_entry))
         passing, shown = None, 0
@@ -239,7 +250,7 @@ async def _entries(
         after = past(passing) if passing else page.next_after
         items_an_entry = max(1, len(page.items) // max(shown, 1))
         is_worth_seeking = passing and items_an_entry > 4
-        limit = SEEK_ITEMS if is_worth_seeking else min(limit * 4, PAGE_ITEMS_MAX)
+        limit = seek_items if is_worth_seeking else min(limit * 4, PAGE_ITEMS_MAX)
 
 
 def _group(key: str, prefix: str, delimiter: str) -> str | None:

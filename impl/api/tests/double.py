@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 
 import msgspec
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.errors import AmberioError
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
@@ -70,6 +71,7 @@ class NodeDouble:
 
     def __init__(self) -> None:
         self.node_id = "n1"
+        self.advanced = ADVANCED_DEFAULTS
         self.cluster_id = "c0ffee"
         self.incarnation = 7
         self.heads: dict[str, Head] = {}

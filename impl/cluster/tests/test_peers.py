@@ -27,6 +27,7 @@ from impl.cluster.tests.rig import (
     read,
 )
 from impl.cluster.wire import FrameKind, Scan, record
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import RealRandom
 from impl.errors import AmberioError, NeverWritten, Overloaded, PeerError
 from impl.model import Register, Rows
@@ -242,15 +243,15 @@ def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: 
     play(scenario)
 
 
-def test_a_flood_of_questions_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(channel_module, "PENDING_MAX", 10)
+def test_a_flood_of_questions_is_bounded() -> None:
 
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
-        for _ in range(12):
+        most = ADVANCED_DEFAULTS.peer_queue_max
+        for _ in range(most + 2):
             responses.ask(peers, "never")
         refused = [name for name, got in responses.by_question.items() if got and isinstance(got[0], Overloaded)]
-        assert refused == ["q10", "q11"]
+        assert refused == [f"q{most}", f"q{most + 1}"]
         await responses.all_in()
 
     play(scenario)

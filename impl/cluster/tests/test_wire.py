@@ -49,10 +49,10 @@ def as_sent(sent: list[Sent]) -> tuple[list[bytes], list[tuple[FrameKind, int, b
         frames.append(frame(kind, request_id, payload))
         expected.append((kind, request_id, payload, part or b""))
         if part is not None or request_id % 2 == 0:
-            out.append(records(seal, frames) + (part or b""))
+            out.append(records(seal, frames, 2**18) + (part or b""))
             frames = []
     if frames:
-        out.append(records(seal, frames))
+        out.append(records(seal, frames, 2**18))
     return out, expected
 
 

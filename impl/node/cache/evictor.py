@@ -12,7 +12,7 @@ configuration may name another one by now.
 The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops
 eviction everywhere: it may hold the one record that forbids it.
 
-Bounds: a pass holds the names of about FILES_MAX parts, and reads the registers in pages. If there are more parts,
+Bounds: a pass holds the names of about `parts_batch` parts, and reads the registers in pages. If there are more parts,
 successive passes judge one range of slots after the other, and "least recently used" holds within each range.
 """
 
@@ -42,14 +42,7 @@ REST_MOST_S: Final = 30.0
 """A look reads the size of every part. If it frees nothing, the next waits so many times as long, up to this."""
 LOW_MARK: Final = 0.9
 """Evict down to this share of the limit, so that not every new part triggers a pass."""
-FILES_MAX: Final = 100_000
-SLOT_CONCURRENCY: Final = 64
-PAGE: Final = 500
 PAGE_REST_S: Final = 0.005
-PART_CONCURRENCY: Final = 16
-"""Parts about whose paths the archive is asked concurrently."""
-UNCONFIRMED_MAX: Final = 64
-"""A pass ends once the archive has not confirmed so many paths."""
 NOT_HELD: Final = "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
 
 log = structlog.get_logger(__name__)
@@ -77,6 +70,7 @@ class Evictor(Job):
     def __init__(
         self, context: NodeContext, lister: Lister, *, above_bytes: int, is_held: Callable[[str, Head], Awaitable[bool]]
     ) -> None:
+        self._advanced = context.settings.advanced
         self._topology = context.topology
         self._lister = lister
         self._locate = context.topology.locate
@@ -128,11 +122,11 @@ class Evictor(Job):
         await self._evict_among(sizes, self._size_bytes - int(self._above_bytes * LOW_MARK))
 
     async def _transitioned(self) -> dict[Part, int]:
-        """About FILES_MAX parts on this node of versions that are transitioned and not restored, with their sizes."""
+        """About `parts_batch` local parts of versions that are transitioned and not restored, with their sizes."""
         sizes: dict[Part, int] = {}
         after: str | None = ""
-        while after is not None and len(sizes) < FILES_MAX:
-            page = await self._store.queries.registers_with_parts(after, PAGE)
+        while after is not None and len(sizes) < self._advanced.parts_batch:
+            page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             for _, slot, register in page.registers:
                 head = register.head
@@ -160,16 +154,17 @@ class Evictor(Job):
         await self._evict(candidates, oldest_first, too_many_bytes)
 
     async def _measure(self) -> dict[Part, int]:
-        """Add up the sizes of all parts. Returns those of about FILES_MAX, from where the last pass left off."""
+        """Add up the sizes of all parts. Returns those of about `parts_batch`, from where the last pass left off."""
         batches = [
-            self._slots[first : first + SLOT_CONCURRENCY] for first in range(0, len(self._slots), SLOT_CONCURRENCY)
+            self._slots[first : first + self._advanced.local_slots_batch]
+            for first in range(0, len(self._slots), self._advanced.local_slots_batch)
         ]
         sizes: dict[Part, int] = {}
         size_bytes = 0
         for slots in batches[self._first_batch :] + batches[: self._first_batch]:
             found = await self._parts.sizes(slots)
             size_bytes += sum(found.values())
-            if len(sizes) < FILES_MAX:
+            if len(sizes) < self._advanced.parts_batch:
                 sizes.update(found)
                 self._first_batch = (self._first_batch + 1) % len(batches)
         self._size_bytes = size_bytes
@@ -180,7 +175,7 @@ class Evictor(Job):
         after: str | None = ""
         unreadable: set[int] = set()
         while after is not None:
-            page = await self._store.queries.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             unreadable |= {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:
@@ -208,11 +203,16 @@ class Evictor(Job):
         going = [part for part in oldest_first if candidates[part].is_archived and not candidates[part].is_uploading]
         for at, (slot, digest) in enumerate(going):
             candidate = candidates[slot, digest]
-            if freed_bytes >= too_many_bytes or len(unconfirmed) >= UNCONFIRMED_MAX:
+            if freed_bytes >= too_many_bytes or len(unconfirmed) >= self._advanced.eviction_failures_max:
                 break
             if not candidate.paths <= asked:
                 paths = sorted(
-                    {path for part in going[at : at + PART_CONCURRENCY] for path in candidates[part].paths} - asked
+                    {
+                        path
+                        for part in going[at : at + self._advanced.job_concurrency]
+                        for path in candidates[part].paths
+                    }
+                    - asked
                 )
                 reasons = await asyncio.gather(*map(self._why_unconfirmed, paths))
                 unconfirmed |= {path: reason for path, reason in zip(paths, reasons, strict=True) if reason}

@@ -1,6 +1,6 @@
 """Read-through: fetches from the archive what no replica has, once for all concurrent readers.
 
-The body of an imported object is not split into parts. It is read in windows of PART_BYTES, and each window is cached
+The body of an imported object is not split into parts. It is read in windows of `part_bytes`, and each window is cached
 on this disk as a part, under its digest, which a table records. The cache may be lost at any time.
 """
 
@@ -16,6 +16,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import labels
+from impl.config.limits import AdvancedSettings
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -26,7 +27,7 @@ from impl.errors import (
     NotInArchive,
     RangeNotSatisfiable,
 )
-from impl.model import ARCHIVED_ETAG, PART_BYTES, SYSTEM_START, Head, PartRef
+from impl.model import ARCHIVED_ETAG, SYSTEM_START, Head, PartRef
 from impl.node.cache.tier import Reach, Tier
 from impl.node.parts.uploads import Source
 from impl.storage.parts import PartStore, sha256
@@ -40,7 +41,10 @@ log = structlog.get_logger(__name__)
 class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
-    def __init__(self, tier: Tier, queries: Queries, parts: PartStore, reach: Reach) -> None:
+    def __init__(
+        self, tier: Tier, queries: Queries, parts: PartStore, reach: Reach, advanced: AdvancedSettings
+    ) -> None:
+        self._advanced = advanced
         self._settings = tier.settings
         self._archive = tier.archive
         self._queries = queries
@@ -70,8 +74,8 @@ class Fetcher(Collector):
 
     async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
         """The bytes [start, end) of an imported body. Raises ArchiveChanged if the archive now holds another one."""
-        for number in range(start // PART_BYTES, -(-end // PART_BYTES)):
-            first = number * PART_BYTES
+        for number in range(start // self._advanced.part_bytes, -(-end // self._advanced.part_bytes)):
+            first = number * self._advanced.part_bytes
             window = await self._once(
                 (path, f"{_archived_etag(head)} {number}"), self._window, path, slot, head, number
             )
@@ -106,12 +110,14 @@ class Fetcher(Collector):
     async def _window(self, path: str, slot: int, head: Head, number: int) -> bytes:
         """One window of an imported body, from this disk if it is cached."""
         etag = _archived_etag(head)
-        digest = await self._queries.imported_part(path, etag, number)
+        first = number * self._advanced.part_bytes
+        last = min(first + self._advanced.part_bytes, head.stored_bytes)
+        digest = await self._queries.imported_part(path, etag, first)
         if digest is not None:
             with contextlib.suppress(NeverWritten, ChecksumMismatch):
-                return await self._kept.get(slot, digest)
-        first = number * PART_BYTES
-        last = min(first + PART_BYTES, head.stored_bytes)
+                cached = await self._kept.get(slot, digest)
+                if len(cached) == last - first:  # else it was cached with another `part_bytes`
+                    return cached
         fetched = await self._archive.get(self._settings.key_of(path), first, last, if_match=etag)
         chunks = [chunk async for chunk in fetched.chunks]
         self._parts += 1
@@ -119,7 +125,7 @@ class Fetcher(Collector):
         digest = await asyncio.to_thread(sha256, chunks)
         try:
             await self._kept.put(slot, digest, chunks, verified=True)
-            await self._queries.keep_imported_part(path, etag, number, digest)
+            await self._queries.keep_imported_part(path, etag, first, digest)
         except AmberioError as error:
             log.warning("what was read of an imported object is not kept", path=path, error=str(error))
         return b"".join(chunks)

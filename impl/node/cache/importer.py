@@ -25,8 +25,6 @@ from impl.node.coordinator.reader import Reader
 from impl.protocol.change import Change, Condition
 
 PROGRESS_PATH: Final = SYSTEM_START + "import"
-AT_ONCE: Final = 16
-"""Objects of a page that are imported concurrently."""
 AGAIN_S: Final = 2.0
 NAMED_MAX: Final = 20
 """Skipped keys that are listed for operators; their list must fit into a register."""
@@ -78,6 +76,7 @@ class Importer(Job):
         scan: ScanSettings,
         on_bucket: OnBucket,
     ) -> None:
+        self._advanced = context.settings.advanced
         log_tier = context.settings.log
         self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
         self._node_id = context.topology.node_id
@@ -89,7 +88,7 @@ class Importer(Job):
         self._coordinator = coordinator
         self._liveness = context.liveness
         self._clock = context.clock
-        self._limit = asyncio.Semaphore(AT_ONCE)
+        self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
         self._buckets: dict[str, bool] = {}
         self.progress = Progress(is_done=not scan.enabled)
         self.trouble: str | None = None

@@ -43,7 +43,6 @@ FAILURES_MAX: Final = 5
 WATCHED_MAX: Final = 10_000
 """Limit on the paths whose failures are counted."""
 REASON_CHARS_MAX: Final = 500
-PAGE: Final = 256
 PROBE: Final = ".amberio-probe"
 """The key of the probe. No object has this name, and none is ever written, as the condition does not hold."""
 NEVER: Final = "no object has this etag"
@@ -55,6 +54,7 @@ class Refusals:
     """Decides what one node sets aside, and retries or drops it."""
 
     def __init__(self, context: NodeContext, tier: Tier, shipper: Shipper) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._settings = tier.settings
@@ -142,7 +142,7 @@ class Refusals:
     async def retry_due(self) -> None:
         """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError."""
         after = ""
-        while page := await self._store.queries.quarantined(after, PAGE):
+        while page := await self._store.queries.quarantined(after, self._advanced.job_page_rows):
             for path, why in page:
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
                 if is_ours and not why.is_dropped and not await self._is_over(path):

@@ -72,7 +72,7 @@ class Shipper:
         self._fetcher = fetcher
         self._tracer = context.tracer
         self._clock = context.clock
-        self._queues = AttemptQueues()
+        self._queues = AttemptQueues(context.settings.advanced)
         self.objects = 0
         self.size_bytes = 0
 

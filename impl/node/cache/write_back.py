@@ -23,7 +23,6 @@ from impl.node.cache.tier import Reach
 from impl.node.context import NodeContext
 from impl.node.replica.records import Records
 
-PAGE_MAX: Final = 256
 POLL_S: Final = 1.0
 """How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
 THROUGH_S: Final = 5.0
@@ -34,10 +33,6 @@ LEFT_S: Final = 10.0
 """How long to wait after asking, before we check the archive ourselves."""
 UNCHOSEN_S: Final = 5.0
 """How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
-WAITS_MAX: Final = 10_000
-"""Limit on the paths for which we remember a waiting time or a retry."""
-FINALIZING_MAX: Final = 200_000
-"""The most paths that wait to be finalized at once; each waits for the life of a request."""
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MOST_S: Final = 5.0
 AGAIN_FIRST_S: Final = 0.5
@@ -84,6 +79,7 @@ class WriteBackScheduler:
         *,
         reach: Reach,
     ) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._settings = settings
@@ -166,8 +162,8 @@ class WriteBackScheduler:
         waiting: set[str] = set()
         # under steady writes the queue has no end, yet what is passed over must get another turn
         # (the total falls below 0 as registers change that were written before their path had a mode)
-        for _ in range(max(0, self._store.registers.backlog.registers) // PAGE_MAX + 2):
-            page = await self._store.queries.unshipped(after, PAGE_MAX)
+        for _ in range(max(0, self._store.registers.backlog.registers) // self._advanced.job_page_rows + 2):
+            page = await self._store.queries.unshipped(after, self._advanced.job_page_rows)
             oldest = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else page
             self._oldest_ms = oldest[0].since_ms if oldest else None
             for row in page:
@@ -179,7 +175,7 @@ class WriteBackScheduler:
                     self._limit.release()
                     return
                 self._begin(row.path, self._is_ours(row))
-            if len(page) < PAGE_MAX:
+            if len(page) < self._advanced.job_page_rows:
                 break
             after = page[-1].since_ms, page[-1].path
         if not waiting:
@@ -222,7 +218,7 @@ class WriteBackScheduler:
             wait_s = LEFT_S if row.path in self._asked else REPORT_S
         if not wait_s:
             return True
-        if row.path not in self._waits_since_s and len(self._waits_since_s) >= WAITS_MAX:
+        if row.path not in self._waits_since_s and len(self._waits_since_s) >= self._advanced.shipment_timers_max:
             return False
         return now_s - self._waits_since_s.setdefault(row.path, now_s) >= wait_s
 
@@ -267,7 +263,7 @@ class WriteBackScheduler:
             self._waits_since_s.pop(path, None)
             if not is_ours:
                 self._waits_since_s[path] = self._clock.monotonic_s()
-            if shipped is None and len(self._left) < WAITS_MAX:
+            if shipped is None and len(self._left) < self._advanced.shipment_timers_max:
                 self._left.add(path)
 
     async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
@@ -277,7 +273,7 @@ class WriteBackScheduler:
         if noted is not None and noted[0] == generation:
             if now_s - noted[1] >= UNCHOSEN_S:
                 await self._shipper.resolve(path)
-        elif noted is not None or len(self._unchosen_since) < WAITS_MAX:
+        elif noted is not None or len(self._unchosen_since) < self._advanced.shipment_timers_max:
             self._unchosen_since[path] = generation, now_s
 
     async def _failed(self, path: str, generation: int, error: Exception) -> None:
@@ -294,7 +290,7 @@ class WriteBackScheduler:
         else:
             log.warning("not shipped", path=path, error=str(error))
             last = self._again.get(path)
-            if last is not None or len(self._again) < WAITS_MAX:
+            if last is not None or len(self._again) < self._advanced.shipment_timers_max:
                 wait_s = AGAIN_FIRST_S if last is None else min(2 * last.wait_s, AGAIN_MOST_S)
                 self._again[path] = _Again(self._clock.monotonic_s() + wait_s, wait_s)
 
@@ -320,13 +316,13 @@ class WriteBackScheduler:
         after = ""
         seen: set[str] = set()
         while True:
-            page = await self._store.queries.unfinalized(after, PAGE_MAX)
+            page = await self._store.queries.unfinalized(after, self._advanced.job_page_rows)
             for path, archived in page:
                 seen.add(path)
                 now_s = self._clock.monotonic_s()
                 since = self._confirmed_since.get(path)
                 if since is None or since[0] != archived:
-                    if since is not None or len(self._confirmed_since) < FINALIZING_MAX:
+                    if since is not None or len(self._confirmed_since) < self._advanced.grace_timers_max:
                         self._confirmed_since[path] = archived, now_s
                 elif now_s - since[1] >= self._settings.request_lifetime_s:
                     try:
@@ -336,7 +332,7 @@ class WriteBackScheduler:
                     except Exception as error:  # a failure of one path must not block the others
                         is_unexpected = not isinstance(error, AmberioError)
                         log.warning("not finalized", path=path, error=str(error), exc_info=is_unexpected)
-            if len(page) < PAGE_MAX:
+            if len(page) < self._advanced.job_page_rows:
                 break
             after = page[-1][0]
         for gone in self._confirmed_since.keys() - seen:

@@ -8,15 +8,16 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.config.limits import AdvancedSettings
 from impl.errors import Overloaded
-from impl.node.limits import LEASE_BYTES_MAX, LEASES_MAX, PATH_WAITERS_MAX
 from impl.protocol.proposer import Lease
 
 
 class AttemptQueues:
     """The queues, one for each path: first come, first served, and bounded."""
 
-    def __init__(self) -> None:
+    def __init__(self, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._waiting: dict[str, deque[asyncio.Future[None]]] = {}
         self.waits = 0
 
@@ -26,7 +27,7 @@ class AttemptQueues:
         if queue is None:
             self._waiting[path] = deque()
             return
-        if len(queue) >= PATH_WAITERS_MAX:
+        if len(queue) >= self._advanced.path_queue_max:
             raise Overloaded(f"{len(queue)} requests wait for {path!r} already; slow down")
         self.waits += 1
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -70,7 +71,8 @@ class Leases:
     Losing one costs a round trip, nothing else.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._leases: OrderedDict[str, Lease] = OrderedDict()
         self._size_bytes = 0
 
@@ -86,7 +88,7 @@ class Leases:
         self.take(path)
         self._leases[path] = lease
         self._size_bytes += _size_bytes(lease)
-        while len(self._leases) > LEASES_MAX or self._size_bytes > LEASE_BYTES_MAX:
+        while len(self._leases) > self._advanced.leases_max or self._size_bytes > self._advanced.lease_bytes_max:
             _, dropped = self._leases.popitem(last=False)
             self._size_bytes -= _size_bytes(dropped)
 

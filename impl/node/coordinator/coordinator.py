@@ -94,6 +94,7 @@ class Coordinator:
         on_deleted: Callable[[str, Ballot], None],
     ) -> None:
         """`check_unfinished` raises NotReady if a move may have finished. `on_deleted` gets each chosen deletion."""
+        self._advanced = context.settings.advanced
         self._context = context
         self._node_id = context.topology.node_id
         self._topology = context.topology
@@ -107,9 +108,9 @@ class Coordinator:
         self._clock = context.clock
         self._random = context.random
         self._timing = context.timing
-        self._queues = AttemptQueues()
+        self._queues = AttemptQueues(context.settings.advanced)
         self.metrics = AttemptMetrics(self._queues)
-        self._leases_of = (context.fence.epoch, Leases())
+        self._leases_of = (context.fence.epoch, Leases(self._advanced))
         self._fence = context.fence
         self._check_unfinished = check_unfinished
         self._on_deleted = on_deleted
@@ -118,7 +119,7 @@ class Coordinator:
     def _leases(self) -> Leases:
         """The promises held for the fast path. They are replies, too, so a fence voids them."""
         if self._leases_of[0] != self._fence.epoch:
-            self._leases_of = (self._fence.epoch, Leases())
+            self._leases_of = (self._fence.epoch, Leases(self._advanced))
         return self._leases_of[1]
 
     async def run(self, path: str, change: Change) -> Chosen:

@@ -39,14 +39,10 @@ from impl.summary import Summary, summary_of
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
 """Above all system paths, and below all other paths that are above one of them."""
-READ_CONCURRENCY = 32
-"""How many disagreements of a page are settled by concurrent reads; if there are more, all nodes are asked first."""
 OWN_DISK_S: Final = 0.5
 """How long to wait for this node's own heads once a quorum of others has answered."""
 PAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 """A page ends early once its heads have this size, as each can have megabytes."""
-SCAN_LIMIT_MAX: Final = 1001
-"""The largest limit of later scans for one page, if the first did not find enough."""
 DEVIATIONS: Final = 4
 """By how many standard deviations a node is asked for more than its share of a page."""
 
@@ -107,6 +103,7 @@ class Lister:
     """Lists paths and their heads for one node."""
 
     def __init__(self, context: NodeContext, reader: Reader) -> None:
+        self.advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._topology = context.topology
         self._locate = context.topology.locate
@@ -177,7 +174,7 @@ class Lister:
             epoch, pages = first or (self._fence.epoch, await self._scan(scan, by_share=after == begin))
             responses, first = {node: self._answer(node, page) for node, page in pages.items()}, None
             merged = tuple(response.event for response in responses.values() if response.event)
-            scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
+            scan_limit = max(scan_limit, min(4 * scan_limit, self.advanced.list_page_paths))
             horizon = min(
                 (response.until for response in responses.values() if response.until is not None), default=None
             )
@@ -323,11 +320,11 @@ class Lister:
         heads = _alike(answers.values(), self._quorum)
         unsettled = self._agree([path for path in paths if path not in heads], answers, heads)
         if unsettled:
-            nodes = answers if len(unsettled) <= READ_CONCURRENCY else self._nodes
+            nodes = answers if len(unsettled) <= self.advanced.read_concurrency else self._nodes
             await self._fill_in(unsettled, answers, nodes)
             unsettled = self._agree(unsettled, answers, heads)
-        for first in range(0, len(unsettled), READ_CONCURRENCY):
-            batch = unsettled[first : first + READ_CONCURRENCY]
+        for first in range(0, len(unsettled), self.advanced.read_concurrency):
+            batch = unsettled[first : first + self.advanced.read_concurrency]
             heads.update(zip(batch, await asyncio.gather(*(self._reader.head(path) for path in batch)), strict=True))
         return [(path, heads[path]) for path in paths if path in heads]
 

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from impl.background import Job
+from impl.config.limits import AdvancedSettings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Head
@@ -20,8 +21,6 @@ from impl.node.coordinator.reader import Known
 from impl.protocol.messages import LEASE_S
 
 RENEW_AFTER_S: Final = LEASE_S / 2
-HELD_MAX: Final = 1024
-"""The most leases at a time; each may hold an inline body."""
 
 
 LeaseReader = Callable[[str], Awaitable[Known]]
@@ -39,7 +38,8 @@ class _Lease(msgspec.Struct):
 class ReadLeases(Job):
     """The leases that this node holds."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._clock = clock
         self._held: OrderedDict[str, _Lease] = OrderedDict()
         # reads in progress that may still become leases, each with its path
@@ -89,7 +89,7 @@ class ReadLeases(Job):
         if before is not None and before.known.head == lease.known.head:
             lease.known = msgspec.structs.replace(lease.known, head=before.known.head)
         self._held[path] = lease
-        if len(self._held) > HELD_MAX:
+        if len(self._held) > self._advanced.read_leases_max:
             self._held.popitem(last=False)
 
     async def _renew(self, path: str, reader: LeaseReader) -> None:

@@ -21,9 +21,6 @@ from impl.node.erasure.totals import Totals
 from impl.protocol import stripe_events as events
 
 UNREADABLE_MAX: Final = 100_000
-HINTS_MAX: Final = 10_000
-STATS_MAX: Final = 32
-"""With more stripes than this to look for, listing the directory first is cheaper."""
 
 Key = tuple[int, str]
 """A shard's slot and name."""
@@ -47,6 +44,7 @@ class Holder:
     """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
 
     def __init__(self, context: NodeContext, totals: Totals) -> None:
+        self._advanced = context.settings.advanced
         self._topology = context.topology
         self._files = context.shards
         self._health = context.store.disks
@@ -62,8 +60,8 @@ class Holder:
         """The stripes, with their slots, that the repairer should check soon."""
 
     def on_damage(self, slot: int, stripe: PartRef) -> None:
-        """A shard of this stripe may be missing. What exceeds HINTS_MAX is left to the repairer's passes."""
-        if len(self.damaged) < HINTS_MAX:
+        """A shard of this stripe may be missing. What exceeds `hints_max` is left to the repairer's passes."""
+        if len(self.damaged) < self._advanced.hints_max:
             self.damaged[slot, stripe] = None
 
     @property
@@ -115,7 +113,7 @@ class Holder:
         """Which shards of these stripes are here, and would survive a power cut. All asks are of one slot."""
         slot = asks[0].slot
         self._check_disk(slot)
-        if len(asks) > STATS_MAX:
+        if len(asks) > self._advanced.shard_lookups_max:
             asked = await asyncio.to_thread(_among, asks, await self._files.names([slot]))
         else:
             asked = [_all_names(ask) for ask in asks]

@@ -26,7 +26,6 @@ from impl.node.parts.uploads import Source
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
 
-PAGE: Final = 500
 PAGE_REST_S: Final = 0.005
 
 log = structlog.get_logger(__name__)
@@ -38,6 +37,7 @@ class Names:
     """The stripes that this node's heads name, or are about to."""
 
     def __init__(self, context: NodeContext, holders: Holders, homes: Homes, stripes: Stripes) -> None:
+        self._advanced = context.settings.advanced
         self._topology = context.topology
         self._store = context.store
         self._holders = holders
@@ -114,7 +114,7 @@ class Names:
         """The slot and the stripes of each head here; None for a row that has rotted, and may name any."""
         after: str | None = ""
         while after is not None:
-            page = await self._store.queries.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             for row in page.corrupt:
                 yield self._topology.locate(row.path)[0], None

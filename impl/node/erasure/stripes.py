@@ -29,7 +29,7 @@ class Stripes:
 
     def __init__(self, context: NodeContext, holders: Holders, homes: Homes, totals: Totals) -> None:
         self.code_of = homes.code_of
-        self.lanes = Lanes(context.timing.part_s)
+        self.lanes = Lanes(context.timing.part_s, context.settings.advanced)
         self._holders = holders
         self._homes = homes
         self._epochs = context.epochs

@@ -30,7 +30,7 @@ What makes it safe:
 - *A disk that has failed*, of several, no longer says what its registers refer to, so its parts are not judged, nor
   deleted if it fails during a pass.
 
-Bounds: a pass holds about FILES_MAX names, reads the registers in pages, and pauses between them.
+Bounds: a pass holds about `parts_batch` names, reads the registers in pages, and pauses between them.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -50,18 +50,11 @@ from impl.protocol.garbage import grace_is_over, named_by, named_by_uploads
 from impl.protocol.tiering import may_evict
 from impl.storage.uses import Part
 
-FILES_MAX: Final = 100_000
-"""Parts judged at a time; if there are more, a pass reads all registers several times."""
 FULL_GRACE_S: Final = 600.0
 """The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
 arrive."""
 FULL_EVERY_S: Final = 60.0
 """The longest interval between passes while a disk is full."""
-SLOT_CONCURRENCY: Final = 64
-MISSING_MAX: Final = 1000
-"""Missing parts that one pass fetches; the next pass continues."""
-PAGE: Final = 500
-UPLOADS_PAGE: Final = 1000
 PAGE_REST_S: Final = 0.01
 
 log = structlog.get_logger(__name__)
@@ -71,7 +64,7 @@ async def uploaded(lister: Lister) -> AsyncIterator[set[PartRef]]:
     """The parts that unfinished uploads refer to, as reported by a quorum of all registers; in pages."""
     after: str | None = None
     while True:
-        page = await lister.page(UPLOAD_PARTS_START, UPLOADS_PAGE, after, include_deleted=False)
+        page = await lister.page(UPLOAD_PARTS_START, lister.advanced.list_page_paths, after, include_deleted=False)
         yield named_by_uploads(head for _, head in page.items)
         after = page.next_after
         if after is None:
@@ -96,6 +89,7 @@ class GarbageCollector(Job):
     def __init__(
         self, context: NodeContext, uploads: Uploads, lister: Lister, *, grace_s: float, end_uploads: EndUploads
     ) -> None:
+        self._advanced = context.settings.advanced
         self._room = context.room
         self._every_s = context.settings.healing.parts_every_s
         self._groups = context.topology.groups
@@ -147,11 +141,11 @@ class GarbageCollector(Job):
         slots: list[int] = []
         present: set[Part] = set()
         mine = [slot for slot in self._slots if self._store.disks.is_serving(slot)]
-        for first in range(0, len(mine), SLOT_CONCURRENCY):
-            some = mine[first : first + SLOT_CONCURRENCY]
+        for first in range(0, len(mine), self._advanced.local_slots_batch):
+            some = mine[first : first + self._advanced.local_slots_batch]
             slots += some
             present.update(await self._parts.names(some))
-            if len(present) >= FILES_MAX:
+            if len(present) >= self._advanced.parts_batch:
                 await self._judge(frozenset(slots), present)
                 slots, present = [], set()
         if slots:
@@ -170,7 +164,7 @@ class GarbageCollector(Job):
         self._unreadable -= slots
         async for part, ref, is_evicted in self._named(slots):
             unused.discard(part)
-            if part not in present and not is_evicted and len(missing) < MISSING_MAX:
+            if part not in present and not is_evicted and len(missing) < self._advanced.repair_batch:
                 missing[part] = ref
         unused = {(slot, digest) for slot, digest in unused if slot not in self._unreadable}
         now_s = self._clock.monotonic_s()
@@ -189,7 +183,7 @@ class GarbageCollector(Job):
         """
         after: str | None = ""
         while after is not None:
-            page = await self._store.queries.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             self._unreadable |= slots & {self._locate(row.path)[0] for row in page.corrupt}
             for path, slot, register in page.registers:

@@ -8,7 +8,7 @@ head is adopted. If a promise forbids adopting a head, a full round of the regis
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, Literal
+from typing import Literal
 
 import msgspec
 import structlog
@@ -27,11 +27,6 @@ from impl.protocol.change import READ
 from impl.protocol.garbage import needs_no_tombstone
 from impl.protocol.messages import Read, State
 
-HEAL_CONCURRENCY: Final = 8
-"""More at once would hardly heal faster, and would slow down clients (ci/bench/healing.py)."""
-PATHS_MAX: Final = 2000
-"""How many paths, with their ballots, to ask for at a time."""
-
 Outcome = Literal["healed", "forgotten", "failed"]
 log = structlog.get_logger(__name__)
 
@@ -48,6 +43,7 @@ class Healer(Job):
     """Keeps one node's registers up to date."""
 
     def __init__(self, context: NodeContext, pinning: PartPinning, coordinator: Coordinator) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._topology = context.topology
         self._others = context.topology.others
@@ -59,7 +55,7 @@ class Healer(Job):
         self._coordinator = coordinator
         self._pinning = pinning
         self._timing = context.timing
-        self._limit = asyncio.Semaphore(HEAL_CONCURRENCY)
+        self._limit = asyncio.Semaphore(self._advanced.heal_concurrency)
         self.total = Healed()
         self.tasks = (
             BackgroundTask(
@@ -90,7 +86,9 @@ class Healer(Job):
         slots = await self._different(node)
         after: str | None = None
         while slots:
-            page = await self._peers.accepted(node, sorted(slots), after, PATHS_MAX, self._timing.step_s)
+            page = await self._peers.accepted(
+                node, sorted(slots), after, self._advanced.repair_batch, self._timing.step_s
+            )
             await self.heal(node, page.ballots, found)
             after = page.next_after
             if after is None:
@@ -109,7 +107,7 @@ class Healer(Job):
         found = Healed()
         after: str | None = None
         while True:
-            page = await self._peers.accepted(source, [slot], after, PATHS_MAX, self._timing.step_s)
+            page = await self._peers.accepted(source, [slot], after, self._advanced.repair_batch, self._timing.step_s)
             ballots = [(path, accepted) for path, accepted in page.ballots if not wanted or path in wanted]
             await self.heal(source, ballots, found, dry_run)
             after = page.next_after

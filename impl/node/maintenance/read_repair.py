@@ -19,10 +19,6 @@ from impl.model import Ballot
 from impl.node.context import NodeContext
 from impl.node.maintenance.healer import Healed, Healer
 
-NOTICES_MAX: Final = 64
-"""Notices to other nodes that may be in flight at once."""
-HEALING_MAX: Final = 256
-"""Paths of this node that may be healed at once because of a notice."""
 WAIT_S: Final = 0.2
 
 
@@ -30,6 +26,7 @@ class ReadRepair(Job):
     """Notifies other nodes that they are behind on a path, and heals a path when this node gets such a notice."""
 
     def __init__(self, context: NodeContext, healer: Healer, *, is_enabled: bool) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._peers = context.peers
@@ -50,7 +47,7 @@ class ReadRepair(Job):
         self._found += 1
         if node == self._node_id:
             self._heal_soon(path, source, chosen, WAIT_S)
-        elif self._has_free_space(node, path, NOTICES_MAX):
+        elif self._has_free_space(node, path, self._advanced.read_repairs_max):
             self._begin(node, path, self._notify(node, path, source, chosen))
 
     def on_report(self, path: str, source: str, chosen: Ballot) -> None:
@@ -60,7 +57,7 @@ class ReadRepair(Job):
             self._heal_soon(path, source, chosen, 0.0)
 
     def _heal_soon(self, path: str, source: str, chosen: Ballot, wait_s: float) -> None:
-        if self._has_free_space(self._node_id, path, HEALING_MAX):
+        if self._has_free_space(self._node_id, path, self._advanced.read_repairs_max):
             self._stale += 1
             self._begin(self._node_id, path, self._heal(path, source, chosen, wait_s))
 

@@ -16,11 +16,8 @@ from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError, ChecksumMismatch
 from impl.node.context import NodeContext
 
-AT_ONCE_MAX: Final = 8
 AGAIN_S: Final = 1.0
 """The pause before a retry, if too few other replicas could be reached."""
-BATCH: Final = 1000
-"""Paths whose recovery is begun together. None may be dropped: the store reports a lost register only once."""
 
 log = structlog.get_logger(__name__)
 
@@ -29,12 +26,13 @@ class Recoverer(Job):
     """Recovers the lost registers of one node."""
 
     def __init__(self, context: NodeContext, rejoin: Callable[[str], Awaitable[bool]]) -> None:
+        self._advanced = context.settings.advanced
         self._registers = context.store.registers
         self._rejoin_path = rejoin
         self._clock = context.clock
         self._lost: dict[str, None] = {}
         self._more = asyncio.Event()
-        self._limit = asyncio.Semaphore(AT_ONCE_MAX)
+        self._limit = asyncio.Semaphore(self._advanced.heal_concurrency)
         self.recovered = 0
         context.store.registers.report_lost(self._add)
         self.tasks = (BackgroundTask("recovering", self.look, self.until_more, waits_first=True),)
@@ -59,8 +57,8 @@ class Recoverer(Job):
         """Try to recover all lost registers."""
         self._more.clear()
         lost = tuple(self._lost)
-        for first in range(0, len(lost), BATCH):
-            await asyncio.gather(*map(self._recover, lost[first : first + BATCH]))
+        for first in range(0, len(lost), self._advanced.repair_batch):
+            await asyncio.gather(*map(self._recover, lost[first : first + self._advanced.repair_batch]))
 
     async def _recover(self, path: str) -> None:
         async with self._limit:

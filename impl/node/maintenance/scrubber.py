@@ -20,15 +20,11 @@ from prometheus_client import Metric
 from impl import metrics
 from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError, ChecksumMismatch, InternalError
-from impl.model import PART_BYTES, PartRef
+from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import Uploads
 from impl.storage.sqlite.pages import PAGE_BYTES
 
-REMEMBER_S: Final = 10.0
-SLOT_CONCURRENCY: Final = 32
-ROWS_PAGE: Final = 64
-"""Rows read at once: some 4 MiB at most."""
 ROW_BYTES_MIN: Final = 1024
 """What a row counts as at least: the cost of a small one is that of decoding it."""
 PAGE_CONCURRENCY: Final = 256
@@ -53,6 +49,7 @@ class Scrubber(Job):
     """The stored counter of how many of the node's slots the current pass has finished."""
 
     def __init__(self, context: NodeContext, uploads: Uploads, *, bytes_per_s: int) -> None:
+        self._advanced = context.settings.advanced
         self._groups = context.topology.groups
         self._slots = context.topology.slots
         self._store = context.store
@@ -82,13 +79,13 @@ class Scrubber(Job):
         """Continue the current pass to its end. Raises InternalError if the disk fails."""
         self._place = await self._store.records.counter(self.place_key)
         remembered_s = self._clock.monotonic_s()
-        for first in range(self._place, len(self._slots), SLOT_CONCURRENCY):
-            names = await self._parts.names(self._slots[first : first + SLOT_CONCURRENCY])
-            for place, slot in enumerate(self._slots[first : first + SLOT_CONCURRENCY], start=first):
+        for first in range(self._place, len(self._slots), self._advanced.local_slots_batch):
+            names = await self._parts.names(self._slots[first : first + self._advanced.local_slots_batch])
+            for place, slot in enumerate(self._slots[first : first + self._advanced.local_slots_batch], start=first):
                 for _, digest in (each for each in names if each[0] == slot and self._parts.is_name(each[1])):
                     await self._check_part(slot, digest)
                 self._place = place + 1
-                if self._clock.monotonic_s() - remembered_s >= REMEMBER_S:
+                if self._clock.monotonic_s() - remembered_s >= self._advanced.scrub_checkpoint_s:
                     await self._store.records.set_counter(self.place_key, self._place)
                     remembered_s = self._clock.monotonic_s()
         await self._store.records.set_counter(self.place_key, 0)
@@ -101,7 +98,9 @@ class Scrubber(Job):
         except (ChecksumMismatch, InternalError):  # corrupt, or on a sector that cannot be read
             self.total.corrupt += 1
             await self._mend_part(slot, digest)
-            await self._clock.sleep(PART_BYTES / self._bytes_per_s)  # a disk that fails must not flood other nodes
+            await self._clock.sleep(
+                self._advanced.part_bytes / self._bytes_per_s
+            )  # a disk that fails must not flood other nodes
             return
         if size_bytes is not None:
             self.total.parts += 1
@@ -125,6 +124,7 @@ class RowScrubber(Job):
     """Checks the rows of one node's registers, in endless passes."""
 
     def __init__(self, context: NodeContext, bytes_per_s: int) -> None:
+        self._advanced = context.settings.advanced
         self._store = context.store
         self._clock = context.clock
         self._bytes_per_s = bytes_per_s
@@ -150,7 +150,7 @@ class RowScrubber(Job):
         """Make one pass. Raises InternalError if the disk fails."""
         after: str | None = ""
         while after is not None:
-            checked = await self._store.queries.check_page(after, ROWS_PAGE)
+            checked = await self._store.queries.check_page(after, self._advanced.verify_page_rows)
             self._rows += checked.rows
             self._corrupt += len(checked.corrupt)
             after = checked.next_after

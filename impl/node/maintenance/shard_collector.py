@@ -8,7 +8,6 @@ repaired, or is refused (names.py). Nothing is collected while the membership ch
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from impl.bodies import shard
 from impl.errors import AmberioError
@@ -21,13 +20,6 @@ from impl.node.erasure.homes import Homes
 from impl.node.erasure.totals import Totals
 from impl.node.maintenance.garbage_collector import uploaded
 from impl.protocol import stripe_events as events
-
-SLOT_CONCURRENCY: Final = 64
-ASKS_MAX: Final = 50_000
-"""Stripes in one call, for which a replica reads all its registers once."""
-
-MARKS_MAX: Final = 100_000
-"""Shards that may wait for the end of their grace period; further garbage waits for them."""
 
 Denials = dict[str, str]
 """The replicas that have no use for a stripe, with their trace events."""
@@ -43,7 +35,7 @@ class Garbage:
         self._epochs = context.epochs
 
     async def among(self, asks: Sequence[Ask]) -> tuple[list[Denials | None], float]:
-        """For each of up to ASKS_MAX stripes, the denials of all its replicas; None if it may be needed.
+        """For each of up to `stripes_batch` stripes, the denials of all its replicas; None if it may be needed.
 
         Also returns when the uploads were listed.
         """
@@ -82,6 +74,7 @@ class ShardCollector:
         *,
         grace_s: Callable[[], float],
     ) -> None:
+        self._advanced = context.settings.advanced
         self._holders = holders
         self._own = holders.own
         self._garbage = garbage
@@ -96,13 +89,15 @@ class ShardCollector:
         keys: list[Key] = []
         gone = dict(self._own.marks)
         slots = range(len(self._epochs.current.groups))
-        for first in range(0, len(slots), SLOT_CONCURRENCY):
-            keys += (await self._own.listed(slots[first : first + SLOT_CONCURRENCY])).names
-            while len(keys) >= ASKS_MAX or (keys and first + SLOT_CONCURRENCY >= len(slots)):
-                for key in keys[:ASKS_MAX]:
+        for first in range(0, len(slots), self._advanced.local_slots_batch):
+            keys += (await self._own.listed(slots[first : first + self._advanced.local_slots_batch])).names
+            while len(keys) >= self._advanced.stripes_batch or (
+                keys and first + self._advanced.local_slots_batch >= len(slots)
+            ):
+                for key in keys[: self._advanced.stripes_batch]:
                     gone.pop(key, None)
-                await self._judge(keys[:ASKS_MAX])
-                del keys[:ASKS_MAX]
+                await self._judge(keys[: self._advanced.stripes_batch])
+                del keys[: self._advanced.stripes_batch]
         for mark in gone.values():
             self._own.unmark(mark)
 
@@ -155,7 +150,7 @@ class ShardCollector:
             if denied is None:
                 continue  # a mark stays, as a replica may only have been down: to accept a head would have removed it
             if key not in self._own.marks:
-                if len(self._own.marks) < MARKS_MAX:
+                if len(self._own.marks) < self._advanced.shard_timers_max:
                     self._own.mark(key)
             # the record of an upload's part is written without a check, so what is known of those must be recent
             elif key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:

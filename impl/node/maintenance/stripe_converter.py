@@ -12,10 +12,9 @@ from typing import Final
 import structlog
 
 from impl.errors import AmberioError, ChecksumMismatch
-from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.model import UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.erasure.holder import HINTS_MAX
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.totals import Totals
@@ -23,12 +22,8 @@ from impl.node.maintenance.stripe_repairer import Pace
 from impl.node.parts.uploads import Uploads
 from impl.protocol.change import Change
 
-PAGE: Final = 500
 REGISTER_BYTES: Final = 512
 """What reading a register counts against the rate."""
-PART_CONCURRENCY: Final = 128
-"""Parts for each round of the register. Until then only the grace period protects their new form: so at a low rate,
-there are fewer."""
 
 log = structlog.get_logger(__name__)
 
@@ -48,6 +43,7 @@ class Converter:
         pace: Pace,
         grace_s: Callable[[], float],
     ) -> None:
+        self._advanced = context.settings.advanced
         self._topology = context.topology
         self._store = context.store
         self._coordinator = coordinator
@@ -62,8 +58,8 @@ class Converter:
         self._hints: dict[str, None] = {}
 
     def hint(self, path: str, head: Head) -> None:
-        """This replica has just accepted a head, which a pass may have missed. What exceeds HINTS_MAX waits for one."""
-        if len(self._hints) < HINTS_MAX and self._others(path, self._topology.locate(path)[0], head):
+        """This replica has accepted a head, which a pass may have missed. What exceeds `hints_max` waits for one."""
+        if len(self._hints) < self._advanced.hints_max and self._others(path, self._topology.locate(path)[0], head):
             self._hints[path] = None
 
     async def follow_hints(self) -> None:
@@ -81,7 +77,7 @@ class Converter:
         is_done = True
         after: str | None = ""
         while after is not None and self._epochs.current.is_finalized:
-            page = await self._store.queries.registers_with_parts(after, PAGE)
+            page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             for path, slot, register in page.registers:
                 is_done &= await self._try(path, slot, register.head)
@@ -103,7 +99,13 @@ class Converter:
         code = self._homes.code_of(path, slot)
         if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
             return True
-        at_once = max(1, min(PART_CONCURRENCY, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
+        at_once = max(
+            1,
+            min(
+                self._advanced.conversion_batch,
+                int(self._pace.bytes_per_s * self._grace_s() / 8) // self._advanced.part_bytes,
+            ),
+        )
         is_done = True
         try:
             for first in range(0, len(others), at_once):

@@ -26,13 +26,11 @@ from impl.node.erasure.holders import Holders, copies_in, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.names import Named
 from impl.node.erasure.totals import Totals
-from impl.node.maintenance.shard_collector import ASKS_MAX, Garbage
+from impl.node.maintenance.shard_collector import Garbage
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_decodable, plan, survives
 
-SLOT_CONCURRENCY: Final = 16
-REPAIR_CONCURRENCY: Final = 4
 SPARES_MAX: Final = 3
 """Stripes that survive this many losses are equally safe; to count further takes exponential time."""
 
@@ -110,6 +108,7 @@ class Repairer:
         schedule: Schedule,
         pace: Pace,
     ) -> None:
+        self._advanced = context.settings.advanced
         self._topology = context.topology
         self._holders = holders
         self._homes = homes
@@ -140,8 +139,8 @@ class Repairer:
         unreadable: list[Named] = []
         silent: dict[str, None] = {}
         found = waiting = 0
-        for first in range(0, len(slots), SLOT_CONCURRENCY):
-            call = ListShards(tuple(slots[first : first + SLOT_CONCURRENCY]))
+        for first in range(0, len(slots), self._advanced.remote_slots_batch):
+            call = ListShards(tuple(slots[first : first + self._advanced.remote_slots_batch]))
             listings = await self._holders.ask_all(self._holders.nodes, call, Listed)
             silent |= {node: None for node in self._holders.nodes if node not in listings or listings[node].failed}
             for (slot, stripe), copies in _by_stripe(listings).items():
@@ -153,11 +152,15 @@ class Repairer:
                     found += 1
                 elif todo.missing:
                     waiting += 1
-                elif len(unreadable) < ASKS_MAX and not is_decodable(code, (index for _, index in copies)):
+                elif len(unreadable) < self._advanced.stripes_batch and not is_decodable(
+                    code, (index for _, index in copies)
+                ):
                     unreadable.append((slot, stripe))
-            if len(damaged) > 2 * ASKS_MAX:
-                damaged = heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])
-        worst_first = [named for _, named in heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])]
+            if len(damaged) > 2 * self._advanced.stripes_batch:
+                damaged = heapq.nsmallest(self._advanced.stripes_batch, damaged, key=lambda each: each[0])
+        worst_first = [
+            named for _, named in heapq.nsmallest(self._advanced.stripes_batch, damaged, key=lambda each: each[0])
+        ]
         denials, _ = await self._garbage.among([Ask(*named) for named in worst_first])
         needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
         lost = await self._count_lost(unreadable)
@@ -185,7 +188,7 @@ class Repairer:
             return sum([not await self.repair(slot, stripe) for slot, stripe in queue])
 
         async with asyncio.TaskGroup() as tasks:
-            workers = [tasks.create_task(work()) for _ in range(REPAIR_CONCURRENCY)]
+            workers = [tasks.create_task(work()) for _ in range(self._advanced.part_concurrency)]
         return sum(worker.result() for worker in workers)
 
     async def repair(self, slot: int, stripe: PartRef) -> bool:

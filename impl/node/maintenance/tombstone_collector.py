@@ -23,13 +23,8 @@ from impl.node.replica.replica import Replica
 from impl.protocol.garbage import is_forgettable, may_collect, on_collect
 from impl.protocol.messages import Read, Reply, State
 
-COLLECT_CONCURRENCY: Final = 16
-PAGE: Final = 500
-"""How many tombstones to read before a pause; the forgettable ones among them are then asked about."""
 REST_S: Final = 0.02
-"""The pause after each page, and after each COLLECT_CONCURRENCY tombstones, which bounds the rate."""
-WATCHED_MAX: Final = 100_000
-"""How many tombstones to track until they are old enough; any others follow when these are gone."""
+"""The pause after each page, and after each `job_concurrency` tombstones, which bounds the rate."""
 
 log = structlog.get_logger(__name__)
 IsTiered = Callable[[str], bool]
@@ -52,6 +47,7 @@ class TombstoneCollector(Job):
     def __init__(
         self, context: NodeContext, replica: Replica, *, grace_s: float, may_forget: Callable[[], bool]
     ) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._reads = context.topology.read_ids("c")
@@ -89,11 +85,11 @@ class TombstoneCollector(Job):
         self._seen_s = {}
         after = ""
         while True:
-            page = await self._store.queries.tombstones(after, PAGE)
+            page = await self._store.queries.tombstones(after, self._advanced.scan_page_rows)
             rows = ((row.path, row.register) for row in page.intact)
             due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
-            for first in range(0, len(due), COLLECT_CONCURRENCY):
-                batch = due[first : first + COLLECT_CONCURRENCY]
+            for first in range(0, len(due), self._advanced.job_concurrency):
+                batch = due[first : first + self._advanced.job_concurrency]
                 outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
                 collected += sum(outcomes)
                 self.total.kept += len(outcomes) - sum(outcomes)
@@ -117,7 +113,7 @@ class TombstoneCollector(Job):
         known, since_s = before.get(path, (None, now_s))
         if known != register.accepted:
             since_s = now_s
-        if len(self._seen_s) < WATCHED_MAX:
+        if len(self._seen_s) < self._advanced.grace_timers_max:
             self._seen_s[path] = (register.accepted, since_s)
         return now_s - since_s >= self._grace_s and self._may_forget()
 

@@ -5,7 +5,6 @@ The first live node drives. If several believe that they are the first, the regi
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -16,9 +15,6 @@ from impl.node.membership.calls import Calls, GetProgress, Progress
 from impl.node.membership.ledger import Entry, Ledger
 from impl.node.membership.register import MembershipRegister
 from impl.protocol.membership import Membership, advanced, finished, receivers, repairing, wanting
-
-ABSENT_S: Final = 30
-"""How long dead replicas wait for a receiver that is down. If others stand in for it, its slots are copied twice."""
 
 
 class Driver:
@@ -33,6 +29,7 @@ class Driver:
         progress: Progress,
         striping: Striping,
     ) -> None:
+        self._advanced = context.settings.advanced
         self._context = context
         self._epochs = context.epochs
         self._register = register
@@ -76,7 +73,9 @@ class Driver:
 
     async def _begin(self, now: Membership) -> Membership:
         now_s = self._context.clock.monotonic_s()
-        absent = [node for node, since_s in self._down_since_s.items() if now_s - since_s >= ABSENT_S]
+        absent = [
+            node for node, since_s in self._down_since_s.items() if now_s - since_s >= self._advanced.receiver_wait_s
+        ]
         if self._planned_for != (now.epoch, absent):  # once, as placing all slots takes a while
             self._next, self._planned_for = advanced(now), (now.epoch, absent)
             if not self._next.receiving.keys().isdisjoint(absent):

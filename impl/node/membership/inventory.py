@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -19,16 +18,12 @@ from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
 
-PAGE: Final = 64
-"""Rows that are read at a time. A client's read of a row that is not cached waits behind them."""
-HEADS_BYTES_MAX: Final = 2 * 1024 * 1024
-"""An answer takes no more heads once it has this much."""
-
 
 class Inventory:
     """The answers of one node."""
 
     def __init__(self, context: NodeContext, replica: Replica, progress: Progress) -> None:
+        self._advanced = context.settings.advanced
         self._replica = replica
         self._load = context.load
         self._context = context
@@ -51,7 +46,7 @@ class Inventory:
                 return self._store.registers.floors(sorted(slots))
             case calls.ListPaths(slots, after):
                 await self._fence(slots)
-                return await self._store.queries.known_page(slots, after, PAGE)
+                return await self._store.queries.known_page(slots, after, self._advanced.verify_page_rows)
             case calls.ReadRows(read, rows):
                 return await self._report(read, rows)
             case calls.ListParts(slots):
@@ -82,7 +77,7 @@ class Inventory:
                 continue
             if not with_head:
                 states[path] = replace(state, head=None)
-            elif size_bytes < HEADS_BYTES_MAX:
+            elif size_bytes < self._advanced.scan_bytes_max // 4:
                 states[path] = state
                 size_bytes += len(wire.encode(state))
         return states
@@ -102,7 +97,7 @@ class Inventory:
             raise NotReady("a disk has failed, or has not caught up")
 
     async def _page(self, after: str) -> Copies:
-        checked = await self._store.queries.check_page(after, PAGE)
+        checked = await self._store.queries.check_page(after, self._advanced.verify_page_rows)
         if not all(self._store.disks.health.values()):
             raise NotReady("a disk has failed, so the page would leave out objects")
         copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}

@@ -17,7 +17,6 @@ from impl.node.membership.transfer import Transfer
 from impl.protocol.acceptor import Step
 from impl.protocol.membership import on_drop
 
-PAGE: Final = 256
 REST_S: Final = 0.01
 
 
@@ -31,6 +30,7 @@ class Mover:
         new_transfer: Callable[[], Transfer],
         progress: Progress,
     ) -> None:
+        self._advanced = context.settings.advanced
         self._context = context
         self._topology = context.topology
         self._store = context.store
@@ -70,7 +70,7 @@ class Mover:
         foreign = frozenset(range(len(self._topology.groups))).difference(self._topology.slots)
         after = "" if foreign else None
         while after is not None and self._topology.epoch == epoch:
-            paths, after = await self._store.queries.known_page(foreign, after, PAGE)
+            paths, after = await self._store.queries.known_page(foreign, after, self._advanced.job_page_rows)
             _, failures = await outcomes({path: self._drop(path, epoch) for path in paths})
             if failures:
                 raise NotReady(f"rows of slots that have moved away cannot be dropped: {failures[0]}")

@@ -37,10 +37,7 @@ from impl.storage.uses import Part
 
 EVERY_S: Final = 0.5
 """The pause after a failed attempt to come back: some other node is down."""
-PATHS_MAX: Final = 1000
-"""How many paths to ask for at a time."""
 SLOT_CONCURRENCY: Final = 64
-REJOIN_CONCURRENCY: Final = 16
 FIRST_DISK_GENERATION: Final = 1
 LOSE_DISK_GENERATION: Final = "lose_disk_generation"
 LOSE_INCARNATION: Final = "lose_incarnation"
@@ -60,6 +57,7 @@ class Rejoiner(Job):
         unfinished: Unfinished,
         rejoin: Callable[[str], Awaitable[bool]],
     ) -> None:
+        self._advanced = context.settings.advanced
         self._context = context
         self._node_id = context.topology.node_id
         self._topology = context.topology
@@ -75,7 +73,7 @@ class Rejoiner(Job):
         self._timing = context.timing
         self._slots = _lost(context.topology, context.store.disks.behind)
         self._informed = context.fence.confirmations
-        self._limit = asyncio.Semaphore(REJOIN_CONCURRENCY)
+        self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
         self.rejoined = 0
         self.tasks = (BackgroundTask("rejoining", self.look, every(context.clock, EVERY_S), waits_first=False),)
 
@@ -171,7 +169,7 @@ class Rejoiner(Job):
         return pages
 
     async def _take_over(self, node: str, slots: tuple[int, ...], read: str, gather: str) -> wire.KnownPage:
-        request = wire.AskKnown(read, gather, self._slots, slots, None, PATHS_MAX)
+        request = wire.AskKnown(read, gather, self._slots, slots, None, self._advanced.repair_batch)
         event = ""
         while True:
             page = await self._peers.known(node, request, self._timing.part_s)
@@ -180,7 +178,7 @@ class Rejoiner(Job):
             self.rejoined += sum(rejoined)
             if page.next_after is None:
                 return wire.KnownPage(event, [], None, page.floors)
-            request = wire.AskKnown(read, gather, self._slots, slots, page.next_after, PATHS_MAX)
+            request = wire.AskKnown(read, gather, self._slots, slots, page.next_after, self._advanced.repair_batch)
 
     async def _rejoin(self, path: str) -> bool:
         async with self._limit:

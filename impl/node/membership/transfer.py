@@ -36,11 +36,8 @@ from impl.protocol.acceptor import raised_floor
 from impl.protocol.membership import receivers
 from impl.protocol.messages import GRANT_MS
 
-PATH_CONCURRENCY: Final = 32
-"""A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
 FAILED_MAX: Final = 10_000
 """How many paths that cannot be copied are passed over, and tried again at the end."""
-SLOT_CONCURRENCY: Final = 16
 PATH_BYTES_MIN: Final = 4 * 1024
 """What a path counts against the rate at least: a page of the database."""
 
@@ -57,6 +54,7 @@ class Transfer:
         throttle: Throttle,
         progress: Progress,
     ) -> None:
+        self._advanced = context.settings.advanced
         self._context = context
         self._node_id = context.topology.node_id
         self._coordinator = coordinator
@@ -83,8 +81,8 @@ class Transfer:
             return
         await self._take_floors()
         while self._without_parts:
-            await self._take_parts(self._without_parts[:SLOT_CONCURRENCY])
-            del self._without_parts[:SLOT_CONCURRENCY]
+            await self._take_parts(self._without_parts[: self._advanced.remote_slots_batch])
+            del self._without_parts[: self._advanced.remote_slots_batch]
         while self._after is not None:
             self._after = await self._take_paths(self._after)
             self._copied.clear()
@@ -162,8 +160,8 @@ class Transfer:
         listed = {path for paths, _ in pages.values() for path in paths if until is None or path <= until}
         paths, fenced = sorted(listed - self._copied), {node: self._slots_of[node] for node in pages}
         failures = []
-        for first in range(0, len(paths), PATH_CONCURRENCY):
-            failures += await self._take_batch(paths[first : first + PATH_CONCURRENCY], fenced)
+        for first in range(0, len(paths), self._advanced.read_concurrency):
+            failures += await self._take_batch(paths[first : first + self._advanced.read_concurrency], fenced)
         if len(self._failed) + len(failures) > FAILED_MAX:
             raise NotReady(f"more than {FAILED_MAX} paths are not copied, such as {failures[0]}")
         self._failed |= listed - self._copied
@@ -172,8 +170,8 @@ class Transfer:
     async def _take_failed(self) -> None:
         """Try again what was passed over, so that an object that is lost keeps no other from being copied."""
         paths, failures = sorted(self._failed), []
-        for first in range(0, len(paths), PATH_CONCURRENCY):
-            failures += await self._take_batch(paths[first : first + PATH_CONCURRENCY], self._slots_of)
+        for first in range(0, len(paths), self._advanced.read_concurrency):
+            failures += await self._take_batch(paths[first : first + self._advanced.read_concurrency], self._slots_of)
             self._failed -= self._copied
         if failures:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")

@@ -1,7 +1,7 @@
 """Cuts the body of an upload into parts as it arrives, and sends each part on while more of the body comes in.
 
-A part has PART_BYTES, or fewer if others need the memory that a slow upload holds. The cuts are not visible from
-outside: the ETag is computed from the digests of blocks of PART_BYTES each.
+A part has `part_bytes`, or fewer if others need the memory that a slow upload holds. The cuts are not visible from
+outside: the ETag is computed from the digests of blocks of `part_bytes` each.
 """
 
 import asyncio
@@ -11,7 +11,8 @@ from functools import partial
 from typing import Final
 
 from impl.budget import Budget, Loan
-from impl.model import PART_BYTES, Code, PartRef, Stored
+from impl.config.limits import AdvancedSettings
+from impl.model import Code, PartRef, Stored
 from impl.node.limits import PARTS_IN_FLIGHT_MAX
 from impl.storage.parts import sha256
 
@@ -27,7 +28,7 @@ Put = Callable[[str, Sequence[bytes], int], Awaitable[Code | None]]
 
 
 class _Block:
-    """PART_BYTES of a body, in one part or several; hashed only once if it is a single part."""
+    """`part_bytes` of a body, in one part or several; hashed only once if it is a single part."""
 
     def __init__(self) -> None:
         self.size_bytes = 0
@@ -54,7 +55,10 @@ class _Block:
 class Cutter:
     """Takes the chunks of one body in order. A body of up to `inline_bytes_max` is kept whole, for the head."""
 
-    def __init__(self, room: Budget, wait_s: float, put: Put, inline_bytes_max: int) -> None:
+    def __init__(
+        self, room: Budget, wait_s: float, put: Put, inline_bytes_max: int, advanced: AdvancedSettings
+    ) -> None:
+        self._advanced = advanced
         self.size_bytes = 0
         self._wait_s = wait_s
         self._put = put
@@ -77,13 +81,13 @@ class Cutter:
     async def add(self, chunk: bytes) -> None:
         """Add more of the body. Raises Overloaded if there is no memory for it, and any error of an earlier part."""
         while chunk:
-            fits = PART_BYTES - self._blocks[-1].size_bytes
+            fits = self._advanced.part_bytes - self._blocks[-1].size_bytes
             piece, chunk = chunk[:fits], chunk[fits:]
             if self._sending or self.size_bytes + len(piece) > self._inline_bytes_max:
                 # the chunks so far may not be accounted for yet, as the body could have been inline
                 await self._loan.take(self._chunks_bytes - self._loan.size_bytes + len(piece), self._wait_s)
             self._append(piece)
-            if self._blocks[-1].size_bytes == PART_BYTES:
+            if self._blocks[-1].size_bytes == self._advanced.part_bytes:
                 await self._cut()
                 self._blocks.append(_Block())
             self._raise_first()
@@ -123,7 +127,8 @@ class Cutter:
 
     def _cut_early(self) -> bool:
         """Others need the memory: send what is here, if it is worth a part."""
-        if self._chunks_bytes < CUT_BYTES_MIN or self._in_flight >= PARTS_IN_FLIGHT_MAX:
+        least_bytes = min(CUT_BYTES_MIN, self._advanced.piece_bytes)
+        if self._chunks_bytes < least_bytes or self._in_flight >= PARTS_IN_FLIGHT_MAX:
             return False
         self._send()
         return True

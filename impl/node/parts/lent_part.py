@@ -6,8 +6,6 @@ from typing import Final
 
 from impl.budget import TIMEOUT_S, Budget
 
-PIECE_BYTES: Final = 256 * 1024
-"""What a client reads at a time; a slow client's piece is not counted against the shared memory."""
 GOING_ON_S: Final = 60.0
 """How long a download that has begun may wait for memory: it is too late for a 503, it can only be cut off."""
 

@@ -1,7 +1,7 @@
 """Sends a part to its replicas; done once a write quorum has it, whatever becomes of the others.
 
-A replica that hangs or lags may have up to BEHIND_BYTES_MAX in flight; what exceeds that is not sent to it. It gets the
-part when it has to accept a head that refers to it (`naming.py`), or when it heals.
+A replica that hangs or lags may have up to `replica_lag_bytes_max` in flight; what exceeds that is not sent to it. It
+gets the part when it has to accept a head that refers to it (`naming.py`), or when it heals.
 """
 
 import asyncio
@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, DiskFull, NoQuorum, PeerError
 from impl.model import ReplicaSet
-from impl.node.limits import BEHIND_BYTES_MAX
 
 Send = Callable[[str, int, str, Sequence[bytes]], Awaitable[None]]
 """Stores a part on a replica: node, slot, digest, chunks. Raises AmberioError."""
@@ -23,7 +23,8 @@ Sending = tuple[str, int, Callable[[], Awaitable[None]]]
 class _Lane:
     """The parts in flight to one replica."""
 
-    def __init__(self) -> None:
+    def __init__(self, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self.size_bytes = 0
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
 
@@ -50,13 +51,14 @@ class _Lane:
                 entered.set_result(None)
 
     def _fits(self, size_bytes: int) -> bool:
-        return not self.size_bytes or self.size_bytes + size_bytes <= BEHIND_BYTES_MAX
+        return not self.size_bytes or self.size_bytes + size_bytes <= self._advanced.replica_lag_bytes_max
 
 
 class Lanes:
     """Bounds the bytes in flight to each node. `wait_s` is how long a part may wait for room."""
 
-    def __init__(self, wait_s: float) -> None:
+    def __init__(self, wait_s: float, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._wait_s = wait_s
         self._lanes: dict[str, _Lane] = {}
         self._sending: dict[asyncio.Task[AmberioError | None], None] = {}  # the event loop holds only weak references
@@ -85,7 +87,7 @@ class Lanes:
         self, node: str, size_bytes: int, send: Callable[[], Awaitable[None]], on_begun: Callable[[], None]
     ) -> AmberioError | None:
         """Returns the error, if any. Once a part is being sent it must not be cancelled: that would close the link."""
-        lane = self._lanes.setdefault(node, _Lane())
+        lane = self._lanes.setdefault(node, _Lane(self._advanced))
         try:
             async with asyncio.timeout(self._wait_s):
                 await lane.enter(size_bytes)
@@ -104,8 +106,8 @@ class Lanes:
 class Spreading(Lanes):
     """Stores parts on replicas."""
 
-    def __init__(self, send: Send, wait_s: float) -> None:
-        super().__init__(wait_s)
+    def __init__(self, send: Send, wait_s: float, advanced: AdvancedSettings) -> None:
+        super().__init__(wait_s, advanced)
         self._put_at = send
 
     async def put(self, slot: int, group: ReplicaSet, digest: str, chunks: Sequence[bytes], size_bytes: int) -> None:

@@ -27,11 +27,11 @@ from impl.errors import (
     ReplacedMeanwhile,
     TooLarge,
 )
-from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES, Code, Head, PartRef, ReplicaSet, Stored
+from impl.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
 from impl.node.limits import USUAL_MEMORY, Memory
 from impl.node.parts.cutting import Cutter
-from impl.node.parts.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
+from impl.node.parts.lent_part import GOING_ON_S, LentPart
 from impl.node.parts.spreading import Spreading
 from impl.storage.parts import sha256
 
@@ -94,6 +94,7 @@ class Uploads:
     def __init__(
         self, context: NodeContext, stripes: Stripes, *, object_bytes_max: int, memory: Memory = USUAL_MEMORY
     ) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._parts = context.parts
         self._peers = context.peers
@@ -102,7 +103,7 @@ class Uploads:
         self._prefer = context.liveness.by_preference
         self._groups = context.topology.groups  # they change in place: a slot may move while a body is in transit
         self._stripes = stripes
-        self._spreading = Spreading(self._put_at, context.timing.part_s)
+        self._spreading = Spreading(self._put_at, context.timing.part_s, context.settings.advanced)
         self._write_room = Budget(memory.uploads_bytes_max, "bytes for uploads")
         self._read_room = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
@@ -138,7 +139,7 @@ class Uploads:
                 stored_on = now
             return None
 
-        cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max)
+        cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max, self._advanced)
         try:
             while chunk := await source.read():
                 if cutter.size_bytes + len(chunk) > self._object_bytes_max:
@@ -190,8 +191,8 @@ class Uploads:
         try:
             for index, (ref, first, last) in enumerate(wanted):
                 current, ahead = ahead or lend(ref, first, last), None
-                for at in range(first, last, PIECE_BYTES):
-                    piece = await current.piece(at, min(at + PIECE_BYTES, last), wait_s)
+                for at in range(first, last, self._advanced.piece_bytes):
+                    piece = await current.piece(at, min(at + self._advanced.piece_bytes, last), wait_s)
                     wait_s = GOING_ON_S
                     if ahead is None and index + 1 < len(wanted):
                         ahead = lend(*wanted[index + 1])
@@ -211,7 +212,7 @@ class Uploads:
         loan = self._read_room.loan(lambda: True)
         for ref in refs:
             try:
-                await loan.take(PART_BYTES, self._timing.part_s)
+                await loan.take(self._advanced.part_bytes, self._timing.part_s)
                 await self._part(slot, group, ref, source, must_keep=True)
             finally:
                 loan.give_back()
@@ -223,7 +224,7 @@ class Uploads:
         """
         loan = self._read_room.loan(lambda: True)
         try:
-            await loan.take(PART_BYTES, self._timing.part_s)
+            await loan.take(self._advanced.part_bytes, self._timing.part_s)
             if ref.code is None:
                 part = await self._part(slot, group, ref, source)
                 await self._spreading.put(slot, self._groups[slot], ref.digest, [part], len(part))

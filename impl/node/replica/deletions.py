@@ -16,19 +16,17 @@ from impl.model import Ballot
 from impl.node.context import NodeContext
 
 EVERY_S: Final = 1.0
-PAGE: Final = 1000
 REST_S: Final = 0.01
 """The pause after each page, so that others can use the disk."""
 GATHER_S: Final = 0.05
 """How long to collect chosen deletions into a batch; meanwhile, the last replicas accept them."""
-WAITING_MAX: Final = 100_000
-"""Chosen deletions that may wait to be sent. Replicas ask each other about any beyond that."""
 
 
 class DeletionAgreement(Job):
     """Reports chosen deletions to their replicas, and finds out which of this node's own are."""
 
     def __init__(self, context: NodeContext) -> None:
+        self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._is_foreign = context.topology.is_foreign
@@ -46,7 +44,7 @@ class DeletionAgreement(Job):
 
     def chosen(self, path: str, ballot: Ballot) -> None:
         """Note that a write quorum has accepted the path's deletion at this ballot; its replicas will be notified."""
-        if len(self._chosen) < WAITING_MAX:
+        if len(self._chosen) < self._advanced.hints_max:
             self._chosen.append((path, ballot))
             self._has_chosen.set()
 
@@ -79,7 +77,7 @@ class DeletionAgreement(Job):
         """
         for is_for_all in (False, True):
             after = ""
-            while page := await self._queries.fresh_deletions(after, PAGE):
+            while page := await self._queries.fresh_deletions(after, self._advanced.repair_batch):
                 after = page[-1][0]
                 ours = [row for row in page if is_for_all or self._locate(row[0])[1].preferred == self._node_id]
                 agreed = await self._agreed(ours)

@@ -10,14 +10,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from typing import Final
 
+from impl.config.limits import AdvancedSettings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.protocol import events
 from impl.protocol.messages import GRANT_MS
 from impl.trace import Tracer
 
-GRANTED_PATHS_MAX: Final = 16_384
-"""With so many paths leased, others are read without a lease."""
 ASK_AGAIN_S: Final = 0.05
 
 Release = Callable[[str, str, float], Awaitable[None]]
@@ -27,7 +26,10 @@ Release = Callable[[str, str, float], Awaitable[None]]
 class Grants:
     """The grants of one node to `nodes`, which include itself."""
 
-    def __init__(self, nodes: Collection[str], release: Release, tracer: Tracer, clock: Clock) -> None:
+    def __init__(
+        self, nodes: Collection[str], release: Release, tracer: Tracer, clock: Clock, advanced: AdvancedSettings
+    ) -> None:
+        self._advanced = advanced
         self._release = release
         self._tracer = tracer
         self._clock = clock
@@ -45,7 +47,7 @@ class Grants:
         self._forget_expired()
         if path in self._changes or holder not in self._assumed_s:
             return False
-        if path not in self._granted_s and len(self._granted_s) >= GRANTED_PATHS_MAX:
+        if path not in self._granted_s and len(self._granted_s) >= self._advanced.leases_max:
             return False
         self._granted_s.setdefault(path, {})[holder] = self._clock.monotonic_s()
         self._granted_s.move_to_end(path)

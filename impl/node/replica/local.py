@@ -1,21 +1,20 @@
 """This node's own records, read without a quorum: for the internal API and for tools."""
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Final
 
+from impl.config.limits import AdvancedSettings
 from impl.errors import NeverWritten
 from impl.model import Head, Register
 from impl.storage.digests import Slotlet
 from impl.storage.parts import PartStore
 from impl.storage.store import Store
 
-SCAN_ROWS: Final = 250
-
 
 class Local:
     """The registers and parts on this node's disks."""
 
-    def __init__(self, store: Store, parts: PartStore) -> None:
+    def __init__(self, store: Store, parts: PartStore, advanced: AdvancedSettings) -> None:
+        self._advanced = advanced
         self._store = store
         self._parts = parts
 
@@ -27,7 +26,7 @@ class Local:
         """The paths with this prefix that are not deleted here, with their heads. Other nodes may have newer ones."""
         after, has_more = None, True
         while has_more:
-            rows = await self._store.queries.scan(prefix, after, SCAN_ROWS, with_tombstones=False)
+            rows = await self._store.queries.scan(prefix, after, self._advanced.job_page_rows, with_tombstones=False)
             for path, register in rows.registers:
                 if register.head is not None and not register.head.deleted:
                     yield path, register.head

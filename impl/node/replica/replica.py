@@ -8,7 +8,6 @@ requests.
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Final
 
 import msgspec
 import structlog
@@ -43,9 +42,6 @@ from impl.storage.queries import Queries
 from impl.storage.steps import Committed
 from impl.trace import Tracer
 
-ACCEPTING_MAX: Final = 1024
-"""Heads that may be waiting for their parts, or for the disk, at once."""
-
 log = structlog.get_logger(__name__)
 Respond = Callable[[Reply], None]
 
@@ -54,6 +50,7 @@ class Replica(Job):
     """This node's acceptors."""
 
     def __init__(self, context: NodeContext, pinning: PartPinning, grants: Grants) -> None:
+        self._advanced = context.settings.advanced
         self._context = context
         self._grants = grants
         self._is_foreign = context.topology.is_foreign
@@ -75,7 +72,7 @@ class Replica(Job):
             self._read(request, respond)
             return
         if isinstance(request, Accept) and (names_parts(request.path, request.head) or request.path.startswith(LEASED)):
-            if len(self._accepting) >= ACCEPTING_MAX:
+            if len(self._accepting) >= self._advanced.accept_queue_max:
                 respond(failure(Overloaded(f"{len(self._accepting)} heads wait for their parts already; slow down")))
                 return
             task = asyncio.get_running_loop().create_task(self._accept(request, respond))

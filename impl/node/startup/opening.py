@@ -107,7 +107,7 @@ async def open_node(
         tracer = _open_trace(start, store)
         undo.callback(tracer.abandon)
         store.start(asyncio.get_running_loop(), tracer)
-        rounds = Rounds(node_id, store.records)
+        rounds = Rounds(node_id, store.records, settings.advanced)
         await rounds.open()
         undo.pop_all()
     room = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
@@ -154,10 +154,13 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> St
         start.cluster.wanted.total_slots,
         is_tiered=lambda path: settings.archive.mode_of(path) != "none",
         is_only_copy=lambda: start.record.epochs.current.placement.factor == 1,
+        advanced=settings.advanced,
     )
 
     def open_disk(directory: Path, weight: float) -> DataDisk:
-        opening = engines.EngineOptions(start.environment.disk_at(directory), start.budget, start.may_migrate)
+        opening = engines.EngineOptions(
+            start.environment.disk_at(directory), start.budget, start.may_migrate, settings.advanced
+        )
         engine = engines.open_engine(settings.storage.engine, directory, opening)
         return DataDisk(engine, options, weight, start.reserves[directory])
 
@@ -328,6 +331,7 @@ def _open_trace(start: _Start, store: Store) -> Tracer:
         environment.clock.now_ms,
         store.disks.prune_events,
         environment.disk,
+        settings.advanced.write_buffer_bytes,
     )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
     return tracer

@@ -8,6 +8,7 @@ from typing import cast
 from unittest.mock import AsyncMock
 
 from impl.cluster.peers import OnReply
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, Ballot, ReplicaSet
@@ -58,7 +59,7 @@ async def coordinating(
     """The coordinator of n1, and the other replicas of the group."""
     async with opened(directory) as store:
         store.records.disk_generation = 1
-        rounds, others = Rounds("n1", store.records), Others()
+        rounds, others = Rounds("n1", store.records, ADVANCED_DEFAULTS), Others()
         await rounds.open()
         yield (
             Coordinator(

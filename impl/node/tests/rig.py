@@ -3,8 +3,11 @@
 from types import SimpleNamespace
 from typing import Any, cast
 
+import msgspec
+
 from impl.cluster.handshake import NodeIdentity
 from impl.config.file import settings_of
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import RealClock, RealRandom
 from impl.model import ReplicaSet
 from impl.node.context import Fence, Load, NodeContext
@@ -23,10 +26,10 @@ def seen_by(node_id: str, group: ReplicaSet, slots: int = 1) -> Topology:
     return Topology(NodeIdentity(node_id, 1, "c0ffee"), group.nodes, [group] * slots)
 
 
-def context_of(**parts: Any) -> NodeContext:
+def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> NodeContext:
     """A context with only these parts or their doubles, and defaults. The parts of a store may be given by name."""
     defaults = {
-        "settings": SETTINGS,
+        "settings": msgspec.structs.replace(SETTINGS, advanced=advanced),
         "store": SimpleNamespace(**parts),
         "clock": RealClock(),
         "random": RealRandom(),

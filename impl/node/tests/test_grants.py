@@ -8,6 +8,7 @@ import asyncio
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import RealClock
 from impl.node.replica.grants import Grants
 from impl.protocol.messages import LEASE_S
@@ -24,7 +25,7 @@ class Replica(RealClock):
     def __init__(self) -> None:
         self.now_s = 0.0
         self.held_until_s: dict[tuple[str, str], float] = {}
-        self.grants = Grants(NODES, self.release, NoTrace(), self)
+        self.grants = Grants(NODES, self.release, NoTrace(), self, ADVANCED_DEFAULTS)
 
     def monotonic_s(self) -> float:
         return self.now_s

@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 
 from impl.cluster.peers import Peers
 from impl.cluster.wire import Scan
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.errors import PeerError
 from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
-from impl.node.coordinator.lister import READ_CONCURRENCY, SCAN_LIMIT_MAX, Lister
+from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.deletions import DeletionAgreement
 from impl.node.tests.rig import context_of, seen_by
@@ -203,9 +204,9 @@ def test_a_list_sends_no_message_for_each_path_that_was_just_deleted(count: int,
 
 
 def test_a_replica_that_missed_many_deletions_costs_no_read_of_each() -> None:
-    replicas = Replicas([STALE_AT_N3] * (2 * SCAN_LIMIT_MAX), {*NODES}, slow="n2")
+    replicas = Replicas([STALE_AT_N3] * (2 * ADVANCED_DEFAULTS.list_page_paths), {*NODES}, slow="n2")
     assert listed(replicas, set()) == set()
-    assert len(replicas.read) <= READ_CONCURRENCY and len(replicas.messages) < 50
+    assert len(replicas.read) <= ADVANCED_DEFAULTS.read_concurrency and len(replicas.messages) < 50
 
 
 def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:

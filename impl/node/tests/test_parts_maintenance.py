@@ -17,6 +17,7 @@ import pytest
 
 from impl import metrics
 from impl.archive.tests.rig import Clock
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, NeverWritten
 from impl.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
 from impl.node.cache import evictor
@@ -66,6 +67,8 @@ class Other:
 class NoUploads:
     """A list of unfinished uploads, which is empty."""
 
+    advanced = ADVANCED_DEFAULTS
+
     async def has_here(self, prefix: str) -> bool:
         return False
 
@@ -81,6 +84,7 @@ class Node:
     parts: PartStore
     layout: MultiDiskLayout
     disk: BadSectors
+    advanced: AdvancedSettings
     clock: Clock = field(default_factory=Clock)
     other: Other = field(default_factory=Other)
     not_archived: set[str] = field(default_factory=set)
@@ -105,7 +109,14 @@ class Node:
             bytes_per_s=PART_BYTES,
         )
         self.evictor = Evictor(
-            context_of(topology=topology, store=self.store, parts=self.parts, tracer=Remembering(), clock=self.clock),
+            context_of(
+                self.advanced,
+                topology=topology,
+                store=self.store,
+                parts=self.parts,
+                tracer=Remembering(),
+                clock=self.clock,
+            ),
             lister,
             above_bytes=1,
             is_held=self.is_held,
@@ -135,12 +146,14 @@ class Node:
 
 
 @asynccontextmanager
-async def running(directory: Path, named: Sequence[str] = PATHS) -> AsyncIterator[Node]:
+async def running(
+    directory: Path, named: Sequence[str] = PATHS, advanced: AdvancedSettings = ADVANCED_DEFAULTS
+) -> AsyncIterator[Node]:
     """A node with the parts of all paths, and heads of those in `named`."""
     opened = Opened(places(directory, "a", "b"))
     async with opened as store:
         layout, disk = MultiDiskLayout(opened.directories), BadSectors()
-        node = Node(store, PartStore(layout, disk), layout, disk)
+        node = Node(store, PartStore(layout, disk), layout, disk, advanced)
         for path in PATHS:
             await node.parts.put(slot_of(path, SLOTS), digest_of(path), [body_of(path)])
         for path in named:
@@ -304,13 +317,9 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
     asyncio.run(story())
 
 
-def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
     async def story() -> None:
-        monkeypatch.setattr(evictor, "UNCONFIRMED_MAX", 1)
-        monkeypatch.setattr(evictor, "PART_CONCURRENCY", 1)
-        async with running(tmp_path) as node:
+        async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_concurrency=1)) as node:
             for path in PATHS:
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
                 node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
@@ -336,14 +345,10 @@ def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tm
     asyncio.run(story())
 
 
-def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(tmp_path: Path) -> None:
     async def story() -> None:
-        monkeypatch.setattr(evictor, "FILES_MAX", 2)
-        monkeypatch.setattr(evictor, "SLOT_CONCURRENCY", 1)
         by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
-        async with running(tmp_path) as node:
+        async with running(tmp_path, advanced=AdvancedSettings(parts_batch=2, local_slots_batch=1)) as node:
             for path in by_slot[4:]:
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
             for _ in PATHS:

@@ -4,8 +4,9 @@ import asyncio
 from unittest.mock import Mock
 
 from impl import metrics
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.model import Ballot
-from impl.node.maintenance.read_repair import NOTICES_MAX, ReadRepair
+from impl.node.maintenance.read_repair import ReadRepair
 from impl.node.tests.rig import context_of
 from impl.tests.moved import assert_moved, moved
 
@@ -13,7 +14,7 @@ from impl.tests.moved import assert_moved, moved
 def test_a_notice_beyond_the_limit_is_dropped_and_counted() -> None:
     async def story() -> None:
         repair = ReadRepair(context_of(topology=Mock(node_id="n1"), peers=Mock()), Mock(), is_enabled=True)
-        for number in range(NOTICES_MAX + 1):
+        for number in range(ADVANCED_DEFAULTS.read_repairs_max + 1):
             assert metrics.READ_REPAIR_DROPPED.name not in moved(repair)
             repair.is_behind("n2", f"path-{number}", "n1", Ballot(1, "n1"))
         assert_moved(repair, metrics.READ_REPAIR_DROPPED)

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
@@ -59,13 +60,15 @@ async def until_nothing_waits(store: Store) -> None:
     await until(lambda: not store.registers.backlog.registers)
 
 
-def write_back(store: Store, others: Others, rooms: Any = None) -> WriteBackScheduler:
+def write_back(
+    store: Store, others: Others, rooms: Any = None, advanced: AdvancedSettings = ADVANCED_DEFAULTS
+) -> WriteBackScheduler:
     """An WriteBackScheduler as in start.py; without `rooms`, it must not get as far as the archive."""
     given: Any = others
     records = Records(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     settings = ArchiveSettings(kind="directory", mode="write_back")
     return WriteBackScheduler(
-        context_of(topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
+        context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
         settings,
         rooms,
         rooms,

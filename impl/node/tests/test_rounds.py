@@ -2,12 +2,11 @@
 
 import asyncio
 
-import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from impl.config.limits import AdvancedSettings
 from impl.model import NO_BALLOT, Ballot
-from impl.node import rounds as rounds_module
 from impl.node.rounds import Rounds
 
 
@@ -32,24 +31,20 @@ class Reserving:
         self.asked_to = self.durable_to
 
 
-@pytest.fixture(autouse=True)
-def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rounds_module, "ROUNDS_BLOCK", 5)
+SMALL_BLOCKS = AdvancedSettings(rounds_batch=5)
 
 
 disk_generations = st.lists(st.lists(st.integers(0, 60), min_size=1, max_size=8), min_size=1, max_size=4)
 
 
-@settings(
-    max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
-)
+@settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(disk_generations)
 def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(disk_generations: list[list[int]]) -> None:
     store = Reserving()
     dealt: list[Ballot] = []
 
     async def live(asked: list[int]) -> None:
-        rounds = Rounds("n1", store)  # type: ignore[arg-type]  # not a whole store
+        rounds = Rounds("n1", store, SMALL_BLOCKS)  # type: ignore[arg-type]  # not a whole store
         await rounds.open()
 
         async def ask(above: int) -> None:
@@ -66,9 +61,7 @@ def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(disk_generatio
     assert len(set(dealt)) == len(dealt)
 
 
-@settings(
-    max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
-)
+@settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(st.tuples(st.integers(1, 3), disk_generations), min_size=1, max_size=4))
 def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
     begun: list[tuple[int, list[list[int]]]],
@@ -77,7 +70,7 @@ def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_di
     disk_generation = 0
 
     async def live(store: Reserving, asked: list[int]) -> None:
-        rounds = Rounds("n1", store)  # type: ignore[arg-type]  # not a whole store
+        rounds = Rounds("n1", store, SMALL_BLOCKS)  # type: ignore[arg-type]  # not a whole store
         await rounds.open()
         for above in asked:
             ballot = await rounds.fresh(Ballot(above, "n2"))

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 
 from impl.budget import Budget, Loan
 from impl.client import CLIENT, Client
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
-from impl.node.limits import BEHIND_BYTES_MAX, Memory, Timing
+from impl.node.limits import Memory, Timing
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.tests.waiting import run_in_idle_time
@@ -72,9 +73,13 @@ class Body:
         return b""
 
 
-def uploads(replicas: Replicas, memory: Memory, node: str = "n1") -> Uploads:
+def uploads(
+    replicas: Replicas, memory: Memory, node: str = "n1", advanced: AdvancedSettings = ADVANCED_DEFAULTS
+) -> Uploads:
     return Uploads(
-        context_of(topology=seen_by(node, GROUP), parts=replicas, peers=replicas, timing=Timing(request_s=WAIT_S)),
+        context_of(
+            advanced, topology=seen_by(node, GROUP), parts=replicas, peers=replicas, timing=Timing(request_s=WAIT_S)
+        ),
         Mock(),
         object_bytes_max=1 << 40,
         memory=memory,
@@ -136,7 +141,7 @@ def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later()
 def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: list[int], cuts: list[bool]) -> None:
     chunks = [bytes([number]) * size for number, size in enumerate(sizes)]
     replicas = Replicas()
-    here = uploads(replicas, Memory())
+    here = uploads(replicas, Memory(), advanced=AdvancedSettings(part_bytes=100, piece_bytes=60))
 
     class Recalled(Body):
         """A body during which others need the memory now and then."""
@@ -154,8 +159,7 @@ def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: lis
         if stored.body is None:
             assert b"".join(replicas.kept[ref.digest] for ref in stored.parts) == b"".join(chunks)
 
-    with patch.multiple("impl.node.parts.cutting", PART_BYTES=100, CUT_BYTES_MIN=60):
-        run(story)
+    run(story)
 
 
 @pytest.mark.parametrize("hung", ["n1", "n2", "n3"])
@@ -164,9 +168,9 @@ def test_a_replica_that_hangs_keeps_no_upload_waiting_and_little_memory(hung: st
     async def story() -> None:
         replicas = Replicas((hung,))
         here = uploads(replicas, Memory(uploads_bytes_max=2 * PART_BYTES), "n0")
-        for number in range(2 * BEHIND_BYTES_MAX // PART_BYTES + 1):
+        for number in range(2 * ADVANCED_DEFAULTS.replica_lag_bytes_max // PART_BYTES + 1):
             await here.store(Body([bytes([number]) * part_bytes]), 0, GROUP)
-        assert replicas.hanging_bytes <= BEHIND_BYTES_MAX
+        assert replicas.hanging_bytes <= ADVANCED_DEFAULTS.replica_lag_bytes_max
 
     run(story)
 

@@ -12,6 +12,7 @@ from impl.bodies.shard import Shard
 from impl.cluster.endpoint import Epochs
 from impl.cluster.liveness import Liveness
 from impl.cluster.wire import Sender
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.storage import BodySettings
 from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
@@ -22,7 +23,6 @@ from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.stripes import Stripes
 from impl.node.erasure.totals import Totals
-from impl.node.maintenance import stripe_repairer as repairer
 from impl.node.maintenance.stripe_repairer import Pace, Repairer, Schedule
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.membership import founded
@@ -87,14 +87,20 @@ class Cluster(Holders):
                 self.shards[self.at[one.number], one.name] = one
         return stripe
 
-    def left_after_a_pass(self) -> int:
+    def left_after_a_pass(self, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> int:
         async def denials(asks: Sequence[Ask]) -> tuple[list[object], float]:
             return [{} if ask.stripe in self.garbage else None for ask in asks], 0.0
 
         due: Any = SimpleNamespace(among=denials, run_if_due=lambda one_pass: one_pass(), first_live=min)
         topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), Pace(RealClock(), 2**40)
         one = Repairer(
-            context_of(topology=topology, liveness=due), self, self.homes, due, self.totals, schedule=due, pace=pace
+            context_of(advanced, topology=topology, liveness=due),
+            self,
+            self.homes,
+            due,
+            self.totals,
+            schedule=due,
+            pace=pace,
         )
         asyncio.run(one.look())
         return one.report.left
@@ -139,11 +145,10 @@ def test_one_shard_of_a_local_code_is_rebuilt_from_its_group() -> None:
     assert [one.number for one in cluster.fetched] == [3, 5, 7]
 
 
-def test_the_stripe_with_the_fewest_spare_shards_is_repaired_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(repairer, "REPAIR_CONCURRENCY", 1)
+def test_the_stripe_with_the_fewest_spare_shards_is_repaired_first() -> None:
     cluster = Cluster(RS)
     stripes = [cluster.holding(b"%d" % at, without) for at, without in enumerate(([5], [4, 5], [3]))]
-    cluster.left_after_a_pass()
+    cluster.left_after_a_pass(AdvancedSettings(part_concurrency=1))
     assert cluster.fetched[0].stripe == stripes[1]
 
 

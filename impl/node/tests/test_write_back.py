@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
-from impl.node.cache import write_back as archiving
 from impl.node.cache.write_back import Places
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
 from impl.protocol.tiering import on_confirm, on_finalize
@@ -59,11 +59,10 @@ def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: P
 def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(archiving, "PAGE_MAX", 2)
 
     async def story(store: Store) -> None:
         here = Here(0.0)
-        ships, oldest_ms = write_back(store, here, here), [0]
+        ships, oldest_ms = write_back(store, here, here, AdvancedSettings(job_page_rows=2)), [0]
 
         async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
             """With each page, two writes have been shipped and two have come."""
@@ -82,7 +81,9 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
 
 def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
     async def story(store: Store) -> None:
-        store.registers.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
+        store.registers.backlog.lose(
+            2 * ADVANCED_DEFAULTS.job_page_rows, 0, 0
+        )  # each is subtracted, and was never added
         here = Here(0.0)
         ships = write_back(store, here, here)
         await ships.ship_due()
@@ -158,15 +159,12 @@ def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path
     run(tmp_path, story)
 
 
-def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(archiving, "FINALIZING_MAX", 2)
+def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
 
     async def story(store: Store) -> None:
         await archive(store, *"abcde")
         here = Settles(store, {})
-        settles = write_back(store, here, here)
+        settles = write_back(store, here, here, AdvancedSettings(grace_timers_max=2))
         while await unfinalized(store):
             await settles.finalize_due()
             assert len(settles._confirmed_since) <= 2

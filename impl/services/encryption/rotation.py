@@ -43,7 +43,6 @@ from impl.services.outbox import Outboxes
 from impl.services.registers import amend_version
 from impl.services.stores import require_complete, walk_stores
 
-PAGE: Final = 256
 AGAIN_S: Final = 2.0
 BLOCKED_AGAIN_S: Final = 30.0
 FAILURES_MAX: Final = 2
@@ -217,7 +216,7 @@ class Rotation(Job):
         return lines
 
     async def _reseal_page(self, work: _Pass, store: ObjectNode, prefix: str) -> None:
-        page = await store.list(prefix, PAGE, work.left[store, prefix], True, with_older=True)
+        page = await store.list(prefix, store.advanced.job_page_rows, work.left[store, prefix], True, with_older=True)
         for path, head in page.items:
             # under any key: the archive's copy of a head that is resealed already may not be
             if any(sealed_in(path, version.attributes) for version in head.versions):

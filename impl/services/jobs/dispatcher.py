@@ -24,10 +24,6 @@ from impl.services.outbox import ABANDON_MS, START, Delivery, OutboxEntry, Waiti
 from impl.services.registers import is_ours
 from impl.services.stores import require_not_hidden
 
-AT_ONCE: Final = 8
-"""The keys that a node delivers to one target at once. After as many failures, a bucket waits for the next pass."""
-CHANGES_MAX: Final = 200
-"""The most changes of one key in a pass, so that a busy key does not hold up the others."""
 WAIT_FACTOR: Final = 10
 """A node waits this many times as long as it took to list the outboxes, up to WAIT_S_MAX."""
 WAIT_S_MAX: Final = 30.0
@@ -112,9 +108,13 @@ class Dispatcher(Job):
         work, lane.paths = lane.paths, {}
         lane.passes += 1
         for (target, bucket), paths in work.items():
-            first = lane.passes * AT_ONCE % len(paths)  # or keys that always fail would starve those after them
+            first = (
+                lane.passes * self._node.advanced.delivery_concurrency % len(paths)
+            )  # or keys that always fail would starve those after them
             queue = iter(paths[first:] + paths[:first])
-            errors = await asyncio.gather(*(self._until_failure(target, queue) for _ in range(AT_ONCE)))
+            errors = await asyncio.gather(
+                *(self._until_failure(target, queue) for _ in range(self._node.advanced.delivery_concurrency))
+            )
             if reason := next(filter(None, errors), None):
                 log.warning("not delivered yet", target=target, bucket=bucket, reason=reason)
 
@@ -132,7 +132,7 @@ class Dispatcher(Job):
         overdue_ms = self._node.quorum_time().earliest_ms - ABANDON_MS
         for entry in [entry for entry in entries if entry.applied is None and entry.time_ms < overdue_ms]:
             entries = await self._outboxes.abandon(path, entry)
-        for _ in range(CHANGES_MAX):
+        for _ in range(self._node.advanced.delivery_batch):
             if (found := next_for(entries, target)) is None:
                 return
             entry, delivery = found

@@ -32,8 +32,6 @@ from impl.services.rules.bucket import START, Bucket
 from impl.services.rules.lifecycle import STORAGE_CLASS, Schedule, Step
 from impl.services.rules.replication import STATUS
 
-PAGE: Final = 250
-AT_ONCE: Final = 4
 WORK_MAX: Final = 2000
 """After evaluating so many rules, which takes milliseconds, other tasks get their turn."""
 FIRST_PASS_S: Final = 300.0
@@ -78,7 +76,9 @@ class Lifecycle(Job):
     async def page(self, bucket: Bucket, after: str | None) -> Listing:
         """The next paths that the rules may apply to, with all their versions."""
         prefix = commonprefix([rule.conditions.prefix or "" for rule in self.schedule(bucket).rules])  # noqa: RUF071
-        return await self._node.list(f"{bucket.name}/{prefix}", PAGE, after, False, with_older=True)
+        return await self._node.list(
+            f"{bucket.name}/{prefix}", self._node.advanced.job_page_rows, after, False, with_older=True
+        )
 
     async def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> AsyncGenerator[tuple[Step, str], None]:
         """The steps that are due for a path, each with what holds it up; "" if nothing does."""
@@ -133,7 +133,7 @@ class Lifecycle(Job):
         while is_ours(self._node, START + bucket.name):
             page = await self.page(bucket, after)
             suggested = iter([path for path, head in page.items if await self._next_step(bucket, path, head)])
-            await asyncio.gather(*(self._work_on(suggested) for _ in range(AT_ONCE)))
+            await asyncio.gather(*(self._work_on(suggested) for _ in range(self._node.advanced.lifecycle_concurrency)))
             if page.next_after is None:
                 if after is not None:
                     await self._node.delete(cursor, condition=NO_CONDITION, write_id=None)

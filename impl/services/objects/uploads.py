@@ -26,8 +26,6 @@ from impl.protocol.change import NO_CONDITION
 from impl.services.registers import is_ours, walk
 from impl.services.rules.bucket import Bucket, creation_id_of, path_of
 
-DELETE_CONCURRENCY: Final = 16
-_PAGE: Final = 1000
 _ID_START_CHARACTERS: Final = 16
 _ABOVE: Final = "\U0010ffff"
 """Sorts after every number of a part."""
@@ -120,7 +118,7 @@ class UploadRegisters:
         """The ids of all uploads with parts, each with the path of its first part."""
         after: str | None = None
         while True:
-            page = await self._node.list(UPLOAD_PARTS_START, _PAGE, after, False)
+            page = await self._node.list(UPLOAD_PARTS_START, self._node.advanced.list_page_paths, after, False)
             firsts: dict[str, str] = {}
             for path, _ in page.items:
                 firsts.setdefault(path.removeprefix(UPLOAD_PARTS_START).partition("/")[0], path)
@@ -137,12 +135,12 @@ class UploadRegisters:
 
     async def _delete_parts(self, upload_id: str) -> None:
         numbers = sorted(await self.parts(upload_id))
-        for first in range(0, len(numbers), DELETE_CONCURRENCY):
-            some = numbers[first : first + DELETE_CONCURRENCY]
+        for first in range(0, len(numbers), self._node.advanced.job_concurrency):
+            some = numbers[first : first + self._node.advanced.job_concurrency]
             await asyncio.gather(*(self._delete(part_path(upload_id, number)) for number in some))
 
     async def _delete(self, path: str) -> None:
         await self._node.delete(path, condition=NO_CONDITION, write_id=None)
 
     def _all(self, start: str) -> AsyncIterator[tuple[str, Head]]:
-        return walk(self._node, start, _PAGE)
+        return walk(self._node, start)

@@ -12,7 +12,7 @@ from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import KeyValueBackend
 from impl.storage.keyvalue.index import LOST, RegisterIndex, SortedPaths
 from impl.storage.keyvalue.records import REGISTERS, BadRecord, RegisterRecord, Value
-from impl.storage.listing import DELETIONS_MAX, SCAN_BYTES_MAX, TOMBSTONE, accepted_nothing, merged, without_older
+from impl.storage.listing import TOMBSTONE, accepted_nothing, merged, without_older
 
 
 class KeyValueContents:
@@ -77,12 +77,12 @@ class KeyValueView:
         with self._lock:
             return self._index.waiting
 
-    def at(self, paths: Sequence[str]) -> Rows:
+    def at(self, paths: Sequence[str], bytes_max: int) -> Rows:
         found: list[tuple[str, Register]] = []
         size_bytes = 0
         with self._lock:
             for path in paths:
-                if size_bytes >= SCAN_BYTES_MAX:
+                if size_bytes >= bytes_max:
                     return Rows(found, has_more=True)
                 entry = self._index.entries.get(path)
                 if entry is not None and entry.deletion == TOMBSTONE:
@@ -171,8 +171,8 @@ class KeyValueView:
             fresh = takewhile(lambda path: path <= until, fresh)
         if scan.with_older:
             fresh = (path for path in fresh if index.entries[path].deletion == TOMBSTONE)
-        deletions = self._ballots(islice(fresh, DELETIONS_MAX))
-        return merged([found, Rows([], len(deletions) >= DELETIONS_MAX, deletions)], scan.limit)
+        deletions = self._ballots(islice(fresh, scan.advanced.scan_deletions_max))
+        return merged([found, Rows([], len(deletions) >= scan.advanced.scan_deletions_max, deletions)], scan.limit)
 
     def _without_heads(self, scan: DiskScan) -> Rows:
         ballots = self._ballots(islice(self._index.objects.after(scan.after, scan.prefix), scan.limit))

@@ -20,7 +20,7 @@ from impl.storage.engine import (
     Waiting,
 )
 from impl.storage.layout import replacement
-from impl.storage.listing import MARKER, SCAN_BYTES_MAX, TOMBSTONE, accepted_nothing
+from impl.storage.listing import MARKER, TOMBSTONE, accepted_nothing
 from impl.storage.sqlite import database, pages, repair, scans
 from impl.storage.sqlite.pages import transaction
 from impl.storage.sqlite.rows import (
@@ -132,11 +132,11 @@ class SqliteView:
         return int(count), int(size_bytes), int(refused)
 
     @_translated()
-    def at(self, paths: Sequence[str]) -> Rows:
+    def at(self, paths: Sequence[str], bytes_max: int) -> Rows:
         found: list[tuple[str, Register]] = []
         size_bytes = 0
         for path in paths:
-            if size_bytes >= SCAN_BYTES_MAX:
+            if size_bytes >= bytes_max:
                 return Rows(found, has_more=True)
             tombstone = self.connection.execute(
                 "SELECT accepted_round, accepted_node FROM registers "

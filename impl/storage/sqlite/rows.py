@@ -63,8 +63,6 @@ _decode_unread = msgspec.msgpack.Decoder(
         array_like=True,
     )
 ).decode
-LONG_HEAD_BYTES: Final = 4096
-"""A longer encoded head has many versions; lists that do not need the older ones skip decoding them."""
 decode_quarantine = msgspec.msgpack.Decoder(Quarantine).decode
 _hash: Final = xxhash.xxh3_64_digest
 
@@ -122,14 +120,17 @@ def _current(encoded: bytes) -> Head:
     return Head(**{**msgspec.structs.asdict(_decode_unread(encoded)), "older": ()})
 
 
-def unbodied(row: Sequence[Any], *, with_older: bool = True) -> tuple[str, Register]:
-    """Decode the columns of WITHOUT_BODY into a path and a register without body; raises CorruptRows."""
+def unbodied(row: Sequence[Any], *, with_older: bool = True, long_bytes: int = 0) -> tuple[str, Register]:
+    """Decode the columns of WITHOUT_BODY into a path and a register without body; raises CorruptRows.
+
+    Unless `with_older`, the older versions in a head of `long_bytes` or more are not decoded.
+    """
     path, path_checksum, checksum, body_checksum, head, deletion, *plain = row
     try:
         if _hash(_encode((path, body_checksum, head, *plain))) == checksum and _hash(path) == path_checksum:
             _, promised, promised_node, accepted, accepted_node, archived, is_finalized, _, _, quarantined = plain
             ballots = Ballot(promised, promised_node.decode()), Ballot(accepted, accepted_node.decode())
-            decode = _decode_head if with_older or len(head or b"") < LONG_HEAD_BYTES else _current
+            decode = _decode_head if with_older or len(head or b"") < long_bytes else _current
             decoded = None if head is None else decode(head)
             refused = None if quarantined is None else decode_quarantine(quarantined)
             register = Register(*ballots, decoded, archived, bool(is_finalized), refused)

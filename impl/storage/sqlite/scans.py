@@ -9,6 +9,7 @@ long, and hands the interpreter's lock back and forth for each. That is left for
 
 import struct
 from collections.abc import Callable, Sequence
+from functools import partial
 from operator import add
 from typing import Final, TypeVar
 
@@ -18,20 +19,9 @@ import xxhash
 
 from impl.model import Ballot, Head, Packed, Register, Rows
 from impl.storage.engine import CorruptRow, CorruptRows, DiskScan
-from impl.storage.listing import (
-    DELETIONS_MAX,
-    MARKER,
-    TOMBSTONE,
-    decode_ballots,
-    merged,
-    unpacked,
-    without_older,
-)
+from impl.storage.listing import MARKER, TOMBSTONE, decode_ballots, merged, unpacked, without_older
 from impl.storage.sqlite.pages import transaction
 from impl.storage.sqlite.rows import AGREED, FRESH, WITHOUT_BODY, unbodied
-
-HEAD_BYTES_MAX: Final = 8 * 1024
-"""A page with a longer head is not read in bulk. This bounds the memory of a page."""
 
 _PATH: Final = "json_quote(CAST(path AS TEXT))"
 _BALLOTS: Final = (
@@ -87,7 +77,7 @@ def _packed(connection: apsw.Connection, request: DiskScan) -> Rows | None:
 
 
 def _objects(connection: apsw.Connection, request: DiskScan) -> Rows:
-    found = _in_bulk(connection, request, _bulk_heads)
+    found = _in_bulk(connection, request, partial(_bulk_heads, head_bytes_max=request.advanced.long_head_bytes))
     if found is None:
         return _rows(connection, request, "INDEXED BY objects", "deletion = 0")
     if not request.with_older and any(register.head and register.head.older for _, register in found):
@@ -99,7 +89,7 @@ def _in_bulk(
     connection: apsw.Connection, request: DiskScan, read: Callable[[apsw.Connection, str, Arguments], T | None]
 ) -> T | None:
     """Call `read` with the query of the objects in the range, from FROM on. None if they must be read row by row."""
-    if request.limit * HEAD_BYTES_MAX > request.bytes_max:
+    if request.limit * request.advanced.long_head_bytes > request.bytes_max:
         return None
     where, arguments = _range(request.prefix, request.after)
     rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {where} ORDER BY path LIMIT ?"
@@ -118,7 +108,9 @@ def _rows(connection: apsw.Connection, request: DiskScan, index: str = "", only:
     is_full = False
     for row in rows:
         try:
-            path, register = unbodied(row, with_older=request.with_older)
+            path, register = unbodied(
+                row, with_older=request.with_older, long_bytes=request.advanced.long_head_bytes // 2
+            )
         except CorruptRows as error:
             corrupt.extend(error.rows)
             continue
@@ -140,10 +132,10 @@ def _deletions(connection: apsw.Connection, request: DiskScan, page: Rows, kind:
     rows = connection.execute(
         "SELECT path, accepted_round, accepted_node FROM registers INDEXED BY fresh_deletions "
         f"WHERE deletion IN ({FRESH}) AND deletion {kind} AND {where} ORDER BY path LIMIT ?",
-        (*arguments, DELETIONS_MAX),
+        (*arguments, request.advanced.scan_deletions_max),
     )
     found = [(path, Ballot(number, node)) for path, number, node in rows]
-    return Rows([], len(found) >= DELETIONS_MAX, found)
+    return Rows([], len(found) >= request.advanced.scan_deletions_max, found)
 
 
 def _range(prefix: str, after: str | None) -> tuple[str, tuple[str | bytes, ...]]:
@@ -189,12 +181,14 @@ def _bulk_ballots(connection: apsw.Connection, rows: str, arguments: Arguments) 
     return None if accepted is None else (Packed(ballots, accepted[-1][0] if accepted else ""), len(accepted))
 
 
-def _bulk_heads(connection: apsw.Connection, rows: str, arguments: Arguments) -> list[tuple[str, Register]] | None:
+def _bulk_heads(
+    connection: apsw.Connection, rows: str, arguments: Arguments, head_bytes_max: int
+) -> list[tuple[str, Register]] | None:
     """Paths and what they have accepted, verified."""
     ((ballots, heads, checksums),) = connection.execute(
         f"SELECT {_BALLOTS}, CAST(group_concat(head, '') AS BLOB), CAST(group_concat(entry_checksum, '') AS BLOB) "
         "FROM (SELECT path, accepted_round, accepted_node, entry_checksum, "
-        f"iif(length(head) <= {HEAD_BYTES_MAX}, head, x'c0') AS head {rows})",
+        f"iif(length(head) <= {head_bytes_max}, head, x'c0') AS head {rows})",
         arguments,
     )
     accepted = _accepted(ballots)

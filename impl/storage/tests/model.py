@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from hypothesis import strategies as st
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.model import (
     NO_BALLOT,
     NOTHING_AFTER,
@@ -22,16 +23,7 @@ from impl.model import (
 )
 from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, DiskScan, DiskState, Engine, Loaded, Put, View
-from impl.storage.listing import (
-    MARKER,
-    SCAN_BYTES_MAX,
-    TOMBSTONE,
-    deletion_of,
-    summaries,
-    unpacked,
-    without_body,
-    without_older,
-)
+from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, summaries, unpacked, without_body, without_older
 from impl.storage.tests.rig import head
 from impl.summary import summary_of
 
@@ -97,7 +89,7 @@ def batches(draw: st.DrawFn) -> Batch:
 def _scans() -> list[DiskScan]:
     ranges = (("", None, 99), ("", "a", 2), ("a", "a", 99), ("a/", "", 1), ("a", None, 3), ("é", "\U0001f600", 9))
     ways = ((False, True, True), (True, True, True), (False, False, True), (True, False, True), (False, False, False))
-    scans = [DiskScan(*span, *way, SCAN_BYTES_MAX, False) for span, way in product(ranges, ways)]
+    scans = [DiskScan(*span, *way, ADVANCED_DEFAULTS.scan_bytes_max, False) for span, way in product(ranges, ways)]
     return scans + [_replace(scan, may_pack=True) for scan in scans if not (scan.with_older or scan.with_tombstones)]
 
 
@@ -116,7 +108,7 @@ def answers(engine: Engine, view: View) -> Answers:
         "slot": view.of_slot(1),
         "accepted": sorted(view.accepted()),
         "waiting": view.waiting(),
-        "at": view.at(PATHS[::-1]),
+        "at": view.at(PATHS[::-1], ADVANCED_DEFAULTS.scan_bytes_max),
         "lacking": view.lacking(DELETIONS),
         "unshipped": waiting,
         "next unshipped": [view.unshipped((each.since_ms, each.path), 1) for each in waiting],

@@ -11,6 +11,7 @@ from pathlib import Path
 import apsw
 import msgspec
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import RealDisk
 from impl.model import NO_BALLOT, Applied, Ballot, Head, Register, Rows
 from impl.protocol import events
@@ -18,7 +19,6 @@ from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import DiskScan, Engine
-from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.reserve import Reserve
 from impl.storage.sqlite import scans
 from impl.storage.sqlite.engine import Sqlite, SqliteView
@@ -99,7 +99,7 @@ def scan_of(
     connection: apsw.Connection, prefix: str, after: str | None, limit: int, with_older: bool = False, **more: int
 ) -> Rows:
     """A scan of a bare database; `more` has further fields of `DiskScan`."""
-    request = DiskScan(prefix, after, limit, with_older, True, True, SCAN_BYTES_MAX, False)
+    request = DiskScan(prefix, after, limit, with_older, True, True, ADVANCED_DEFAULTS.scan_bytes_max, False)
     return scans.scan(connection, msgspec.structs.replace(request, **more))
 
 
@@ -118,9 +118,12 @@ async def opened(
     engine: Engine | None = None,
     *,
     is_only_copy: bool = False,
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS,
 ) -> AsyncIterator[Store]:
     """The store of a directory, closed cleanly at the end."""
-    options = StoreOptions("n1", cache_bytes, is_tiered=lambda _: is_tiered, is_only_copy=lambda: is_only_copy)
+    options = StoreOptions(
+        "n1", cache_bytes, is_tiered=lambda _: is_tiered, is_only_copy=lambda: is_only_copy, advanced=advanced
+    )
     store = Store([DataDisk(engine or Sqlite(directory / "registers.db"), options, reserve=reserve)], options)
     store.records.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())

@@ -11,12 +11,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, CorruptRows, Engine, Put
 from impl.storage.engines import ENGINES, EngineOptions, open_engine, quarantine
-from impl.storage.files import PENDING_MAX, key_of, name_of
+from impl.storage.files import key_of, name_of
 from impl.storage.memory import MemoryQuota
 from impl.storage.tests.rig import WAIT_S, BadSectors, accepting, head, opened
 
@@ -68,9 +69,9 @@ def test_a_register_is_soon_a_file_with_its_name_a_line_of_json_and_its_body(tmp
 def test_the_journal_of_a_node_that_writes_only_counters_stays_short(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path, engine=files(tmp_path)) as store:
-            for number in range(PENDING_MAX + 5):
+            for number in range(ADVANCED_DEFAULTS.checkpoint_batch + 5):
                 await store.records.set_counter("place", number)
-            assert len(RealDisk().names(tmp_path / "files/journal")) < PENDING_MAX
+            assert len(RealDisk().names(tmp_path / "files/journal")) < ADVANCED_DEFAULTS.checkpoint_batch
 
     asyncio.run(scenario())
 

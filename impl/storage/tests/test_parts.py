@@ -11,10 +11,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import RealDisk
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.layout import DiskLayout
-from impl.storage.parts import BLOCK_BYTES, PartStore, covering
+from impl.storage.parts import BlockChecksums, PartStore
 from impl.storage.tests.rig import BadSectors
 
 PART = b"the bytes of a part" * 1000
@@ -170,8 +171,14 @@ def test_a_part_is_durable_before_it_has_its_name(tmp_path: Path, monkeypatch: p
     assert steps == ["fsync .", "fsync slots", "fsync file", "rename", "fsync slots/7"]
 
 
-LONG = random.Random(1).randbytes(3 * BLOCK_BYTES + 17)
-PLACES = st.integers(0, len(LONG) - 1) | st.sampled_from((BLOCK_BYTES - 1, BLOCK_BYTES, 3 * BLOCK_BYTES))
+LONG = random.Random(1).randbytes(3 * ADVANCED_DEFAULTS.checksum_block_bytes + 17)
+PLACES = st.integers(0, len(LONG) - 1) | st.sampled_from(
+    (
+        ADVANCED_DEFAULTS.checksum_block_bytes - 1,
+        ADVANCED_DEFAULTS.checksum_block_bytes,
+        3 * ADVANCED_DEFAULTS.checksum_block_bytes,
+    )
+)
 
 
 @settings(deadline=None)
@@ -182,7 +189,8 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
     directory, digest = tmp_path_factory.getbasetemp() / "spans", hashlib.sha256(LONG).hexdigest()
     span = range(ends[0], ends[1] + 1)
     rest = b"" if is_cut_off else bytes([LONG[damaged] ^ 1]) + LONG[damaged + 1 :]
-    is_hit = damaged < covering(span).stop if is_cut_off else damaged in covering(span)
+    blocks = BlockChecksums(ADVANCED_DEFAULTS).covering(span)
+    is_hit = damaged < blocks.stop if is_cut_off else damaged in blocks
 
     async def scenario() -> None:
         parts = parts_of(directory)

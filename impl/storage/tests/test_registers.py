@@ -11,10 +11,10 @@ from typing import NoReturn
 import pytest
 
 from impl import metrics
+from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.model import UNPROMISED
 from impl.protocol import events
-from impl.storage import commits
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, only_disk, opened, preparing
@@ -101,11 +101,10 @@ def test_steps_that_wait_together_are_committed_together_and_published_in_order(
     asyncio.run(scenario())
 
 
-def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(commits, "QUEUE_JOBS_MAX", 3)
+def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path) -> None:
 
     async def scenario() -> None:
-        async with opened(tmp_path) as store:
+        async with opened(tmp_path, advanced=AdvancedSettings(commit_queue_max=3)) as store:
             await store.registers.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
                 waiting = [

@@ -31,9 +31,6 @@ from impl.services.objects.versions import metadata_bytes, version_text
 from impl.services.rules.bucket import object_path
 from impl.summary import Summary
 
-VERSION_PATHS_MAX: Final = 100
-"""How many keys are read at a time for their versions, as a head with many versions is large."""
-_PAGE: Final = 1000
 _LISTED_BYTES: Final = 1024
 """The memory of a listed upload, beside its attributes."""
 _ABOVE: Final = "\U0010ffff"
@@ -79,6 +76,7 @@ async def versions(call: S3Call) -> Response:
         key_marker=key_marker,
         version_id_marker=id_marker,
         max_keys=most,
+        seek_items=call.node.advanced.seek_page_paths,
     )
     owner = owner_of(call.found.owner)
     result = ListVersionsResult(
@@ -109,6 +107,7 @@ async def uploads(call: S3Call) -> Response:
         key_marker=key_marker,
         upload_id_marker=id_marker,
         max_uploads=most,
+        seek_items=call.node.advanced.seek_page_paths,
     )
     result = ListMultipartUploadsResult(
         bucket=call.bucket,
@@ -140,7 +139,14 @@ async def _objects(
 ) -> tuple[ListBucketResult, listing.KeyPage[Summary]]:
     """What both versions of ListObjects return, and the page that it shows."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
-    keys = await listing.list_keys(_summaries(call), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=most)
+    keys = await listing.list_keys(
+        _summaries(call),
+        prefix=prefix,
+        delimiter=delimiter,
+        marker=marker,
+        max_keys=most,
+        seek_items=call.node.advanced.seek_page_paths,
+    )
     result = ListBucketResult(
         name=call.bucket,
         prefix=prefix,
@@ -171,7 +177,7 @@ def _versions(call: S3Call) -> listing.PageSource[Versions]:
 
     async def source(prefix: str, after: str | None, limit: int) -> SourcePage[Versions]:
         above = None if after is None else start + after
-        paths = min(limit, VERSION_PATHS_MAX)
+        paths = min(limit, call.node.advanced.versions_page_paths)
         page = await call.node.list(start + prefix, paths, above, False, with_older=True)
         items = [(path[len(start) :], _newest_first(head)) for path, head in page.items]
         return SourcePage(items, None if page.next_after is None else page.next_after[len(start) :])
@@ -189,7 +195,7 @@ def _uploads(call: S3Call) -> listing.PageSource[Uploads]:
         while more is not None and items:  # all remaining uploads of the last key
             of_key = items[-1][0].rpartition("/")[0] + "/"
             await reserve("uploads", sum(_LISTED_BYTES + metadata_bytes(head.attributes) for _, head in items))
-            rest = await call.node.list(of_key, _PAGE, items[-1][0], False)
+            rest = await call.node.list(of_key, call.node.advanced.list_page_paths, items[-1][0], False)
             items += rest.items
             if rest.next_after is None:
                 break

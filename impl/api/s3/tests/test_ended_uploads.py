@@ -8,8 +8,8 @@ import pytest
 
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import Listing, NodeDouble, Written
+from impl.config.limits import AdvancedSettings
 from impl.model import SYSTEM_START, UPLOADS_START, Stored
-from impl.services.objects import uploads as upload_registers
 from impl.tests.waiting import until
 
 KEY = f"{BUCKET}/k"
@@ -147,11 +147,9 @@ def test_an_upload_that_goes_on_is_left_alone() -> None:
     run(steps)
 
 
-def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_goes_on(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(upload_registers, "_PAGE", 1)
+def test_an_upload_to_a_bucket_that_is_made_again_between_two_pages_of_uploads_goes_on() -> None:
     node = Listed()
+    node.advanced = AdvancedSettings(list_page_paths=1)
 
     async def steps(rig: S3Rig) -> None:
         for _ in range(2):

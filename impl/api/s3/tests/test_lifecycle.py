@@ -8,6 +8,7 @@ from impl import metrics
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
+from impl.config.limits import AdvancedSettings
 from impl.errors import NoQuorum
 from impl.services.jobs import lifecycle
 from impl.services.rules.elements import DAY_MS
@@ -141,8 +142,7 @@ def test_what_changes_after_it_was_listed_is_checked_again(change: Any) -> None:
     run(steps, node := Interrupted())
 
 
-def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "PAGE", 1)
+def test_another_worker_resumes_a_pass_where_it_broke_off() -> None:
     pages = []
 
     async def fail_once(after: str | None) -> None:
@@ -161,7 +161,9 @@ def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.Mo
         assert await left_on(rig, 9) == {}
         assert "".join(pages) == "-ab" + "bc" + "-a"
 
-    run(steps, node := Interrupted())
+    node = Interrupted()
+    node.advanced = AdvancedSettings(job_page_rows=1)
+    run(steps, node)
 
 
 @pytest.mark.parametrize(

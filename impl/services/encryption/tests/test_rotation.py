@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from impl.api.tests.double import NodeDouble, Written
+from impl.config.limits import AdvancedSettings
 from impl.environment import RealClock, RealRandom
 from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
@@ -82,9 +83,9 @@ class Rig(NodeDouble):
 
 
 @pytest.fixture
-def rig(monkeypatch: pytest.MonkeyPatch) -> Rig:
-    monkeypatch.setattr(rotation, "PAGE", 1)
+def rig() -> Rig:
     made = Rig()
+    made.advanced = AdvancedSettings(job_page_rows=1)
     asyncio.run(made.upload("a", b"first"))
     return made
 

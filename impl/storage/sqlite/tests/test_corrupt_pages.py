@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.config.limits import AdvancedSettings
 from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Ballot, Register
-from impl.storage import registers as registers_module
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
 from impl.storage.sqlite.tests.old import make_old, old_row
@@ -292,14 +292,12 @@ def test_a_list_that_meets_a_corrupt_page_has_it_repaired(
 
 
 def test_all_lost_registers_are_reported_however_many_reads_may_wait(
-    kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    kept: tuple[Path, dict[str, Register]], tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(registers_module, "READS_MAX", 4)
-    monkeypatch.setattr(registers_module, "REWRITE_CONCURRENCY", 2)
     reported: list[str] = []
 
     async def scenario() -> None:
-        async with opened(tmp_path) as store:
+        async with opened(tmp_path, advanced=AdvancedSettings(read_queue_max=4)) as store:
             store.registers.report_lost(reported.append)
             await only_disk(store).repaired()
             await asyncio.sleep(0)

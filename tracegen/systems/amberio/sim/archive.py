@@ -16,6 +16,7 @@ from typing import Final, Literal
 
 from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
 from impl.archive.s3 import S3Bucket
+from impl.model import PART_BYTES
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Change, Crossing, Existing, Held, Outage, Way
@@ -66,7 +67,12 @@ class SimBucket:
     """
 
     def __init__(
-        self, loop: SimLoop, draw: random.Random, nodes: Sequence[str] = (), request_lifetime_s: float = FOR_EVER_S
+        self,
+        loop: SimLoop,
+        draw: random.Random,
+        nodes: Sequence[str] = (),
+        request_lifetime_s: float = FOR_EVER_S,
+        part_bytes: int = PART_BYTES,
     ) -> None:
         self.faults = Faults()
         self.on_change: Callable[[], None] = lambda: None
@@ -80,7 +86,7 @@ class SimBucket:
         self.in_flight_most = 0
         self._loop = loop
         self._draw = draw
-        self._fake_bucket = FakeBucket(loop.time)
+        self._fake_bucket = FakeBucket(loop.time, part_bytes)
         self._lifetime_s = request_lifetime_s
         self._ways = {node: Way() for node in nodes}
         self._left_in_silence: list[_Asked] = []

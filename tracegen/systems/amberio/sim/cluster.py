@@ -16,6 +16,7 @@ import msgspec
 
 from impl.cluster.secret import Secret
 from impl.config.cluster import NodeSettings
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
@@ -129,6 +130,7 @@ class SimCluster:
         *,
         archive: ArchiveShape = NO_ARCHIVE,
         trace: bool = True,
+        advanced: AdvancedSettings = ADVANCED_DEFAULTS,
     ) -> None:
         quiet_logs()
         if shape.drill in DRILLS:
@@ -149,11 +151,11 @@ class SimCluster:
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
-        self._settings = settings = settings_of(shape, traces, run_paths.disks, limits, archive)
+        self._settings = settings = settings_of(shape, traces, run_paths.disks, limits, archive, advanced=advanced)
         self._bucket: SimBucket | None = None
         if archive.is_there:
             rng = random.Random(f"{seed}/archive")
-            self._bucket = SimBucket(loop, rng, self._names, archive.request_lifetime_s)
+            self._bucket = SimBucket(loop, rng, self._names, archive.request_lifetime_s, part_bytes=advanced.part_bytes)
         archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_lifetime_s)
         table = cluster_table(shape)
         self._table = cluster_table(dataclasses.replace(shape, spares=0))  # as it is in the end
@@ -251,7 +253,15 @@ class SimCluster:
         elif len(body) > INLINE_BODY_BYTES_MAX and self._settings.storage.engine != "memory":
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
             quorum = self.operators.least_write_quorum
-            self._problems += unstored(self._disks, target, body, quorum, had_part, is_grace_short=self._is_grace_short)
+            self._problems += unstored(
+                self._disks,
+                target,
+                body,
+                quorum,
+                had_part,
+                is_grace_short=self._is_grace_short,
+                part_bytes=self._settings.advanced.part_bytes,
+            )
 
     def _removed(self, node: SimNode, file: str) -> None:
         self._removed_files[node.name].append(file)

@@ -31,7 +31,8 @@ class _Upload:
 class FakeBucket:
     """The content of the bucket. Each method is an S3 request, carried out at one instant, and may raise Failure."""
 
-    def __init__(self, now_s: Callable[[], float]) -> None:
+    def __init__(self, now_s: Callable[[], float], part_bytes: int = PART_BYTES) -> None:
+        self._part_bytes = part_bytes
         self.changes: list[Change] = []
         self.digests: set[str] = set()
         self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
@@ -107,7 +108,9 @@ class FakeBucket:
         about = ArchivedObject(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
         self.objects[key] = (about, content)
         self._log_change(key, etag, condition, label)
-        self.digests.update(sha256_of(content[at : at + PART_BYTES]) for at in range(0, len(content), PART_BYTES))
+        self.digests.update(
+            sha256_of(content[at : at + self._part_bytes]) for at in range(0, len(content), self._part_bytes)
+        )
         return etag
 
     def _check_write(self, key: str, condition: ArchiveCondition, label: ObjectLabel | None) -> None:

@@ -22,7 +22,7 @@ from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.sim.small_limits import limits_of
+from tracegen.systems.amberio.sim.small_limits import FEW_KEYS, draw_advanced
 from tracegen.systems.amberio.suite import workloads_of
 from tracegen.systems.amberio.system import Amberio
 
@@ -49,8 +49,12 @@ def simulate(
     if tuple(mutants) != mutants_here():
         report: RunReport = call_with(mutants, _simulate_there, scenario, seed, run_paths, tuple(mutants), must_live)
         return report
-    with limits_of(scenario, seed), simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
-        cluster = SimCluster(scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive)
+    is_small, has_few_keys = scenario.cluster.limits == "small", len(scenario.keys) <= FEW_KEYS
+    advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
+    with simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
+        cluster = SimCluster(
+            scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive, advanced=advanced
+        )
         sim.at_exit(cluster.close)
         system, scenario = Amberio.with_mutants(mutants), replace(scenario, seed=seed)
         workloads = partial(workloads_of, scenario, mutants, inspected=cluster, must_live=must_live)

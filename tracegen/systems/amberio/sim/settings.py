@@ -17,7 +17,7 @@ from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
 from impl.config.apis import NativeSettings, RuleSettings, S3Settings
 from impl.config.cluster import AuthSettings, DiskSettings, HealingSettings, NodeSettings, Replication
-from impl.config.limits import Limits
+from impl.config.limits import AdvancedSettings, Limits
 from impl.config.monitoring import LoggingSettings, TraceSettings
 from impl.config.schema import Address, read
 from impl.config.settings import JobSettings, Settings
@@ -56,6 +56,8 @@ def settings_of(
     disks: Path,
     limits: Limits,
     archive: ArchiveShape,
+    *,
+    advanced: AdvancedSettings,
 ) -> Settings:
     """The settings that all nodes share. Without `traces`, they write none."""
     nodes = tuple(
@@ -87,6 +89,7 @@ def settings_of(
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
         log=LOG_SETTINGS if shape.drill == "logged_buckets" else LogSettings(),
+        advanced=advanced,
     )
 
 

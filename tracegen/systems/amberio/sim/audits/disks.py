@@ -17,16 +17,7 @@ from contextlib import closing
 from pathlib import Path, PurePath
 from typing import Final
 
-from impl.model import (
-    NULL_VERSION,
-    PART_BYTES,
-    SYSTEM_START,
-    UPLOAD_PARTS_START,
-    UPLOADS_START,
-    Ballot,
-    Head,
-    slot_of,
-)
+from impl.model import NULL_VERSION, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
 from impl.protocol.placement import Table
 from impl.storage.engine import DiskScan, Engine
 from impl.storage.queries import check_page
@@ -130,6 +121,7 @@ def unstored(
     is_archived: Callable[[str], bool],
     *,
     is_grace_short: bool,
+    part_bytes: int,
 ) -> list[str]:
     """One line for each part of an acknowledged body that a power cut of all machines could leave on too few disks.
 
@@ -152,8 +144,8 @@ def unstored(
         return is_stored(block) or any(is_stored(block[:at]) and is_stored_in_any_way(block[at:]) for at in cuts)
 
     problems = []
-    for begin in range(0, len(body), PART_BYTES):
-        block = body[begin : begin + PART_BYTES]
+    for begin in range(0, len(body), part_bytes):
+        block = body[begin : begin + part_bytes]
         digest = hashlib.sha256(block).hexdigest()
         if not is_archived(digest) and not is_stored_in_any_way(block):
             on = ", ".join(holders_of(block)) or "no disk"

@@ -15,6 +15,7 @@ from typing import Final
 import apsw
 
 from impl.cluster.registry.file import DirectoryFile
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.environment import RealDisk
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
@@ -26,7 +27,7 @@ from impl.storage.layout import DirectoryLock, DiskLayout
 from impl.storage.memory import MemoryQuota
 from impl.storage.parts import PartStore
 from impl.storage.sqlite import migrate, pages
-from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
+from impl.storage.sqlite.rows import row_of
 from impl.storage.steps import Decide
 from impl.storage.store import Store
 from impl.storage.uses import Part
@@ -234,7 +235,7 @@ def make_old(directory: Path, witness: Witness) -> None:
         for number, path in enumerate(PATHS, start=1):
             body = bytes([number]) * SIZES[number % len(SIZES)]
             ballot = Ballot(number, "n1")
-            content_type = "text/plain".ljust(LONG_HEAD_BYTES if number == 1 else 0, "n")
+            content_type = "text/plain".ljust(ADVANCED_DEFAULTS.long_head_bytes // 2 if number == 1 else 0, "n")
             register = Register(ballot, ballot, Head(number, False, "e", len(body), content_type, 0, body, (), ()))
             witness.answered(path, witness.asks(path, register))
             row = row_of(path, slot_of(path), register)

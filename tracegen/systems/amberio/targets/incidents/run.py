@@ -3,11 +3,12 @@
 from collections.abc import Mapping
 from typing import Final
 
+from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise, expect
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.systems.amberio.sim.small_limits import draw_advanced
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 from tracegen.systems.amberio.targets.incidents import (
     archive,
@@ -36,10 +37,12 @@ SIMULATED_S_MAX: Final = 600.0
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     """The seed draws timings, the nodes that get requests, and small limits if it is even."""
     incident, seed = INCIDENTS[str(case.scenario)], case.seed
-    limits = [] if seed % 2 else small_limits(seed) + short_scans(seed)
+    advanced = ADVANCED_DEFAULTS if seed % 2 else draw_advanced(seed, is_small=True, has_few_keys=True)
     run_paths.root.mkdir(parents=True)
-    with changed_limits(limits), simulation(seed, SIMULATED_S_MAX) as sim:
-        cluster = SimCluster(incident.shape, run_paths, sim.loop, str(seed), archive=incident.archive, trace=False)
+    with simulation(seed, SIMULATED_S_MAX) as sim:
+        cluster = SimCluster(
+            incident.shape, run_paths, sim.loop, str(seed), archive=incident.archive, trace=False, advanced=advanced
+        )
         sim.at_exit(cluster.close)
         directory = Directory(run_paths.archive, sim.loop, seed) if incident.archive.kind == "directory" else None
         if directory is not None:

@@ -9,6 +9,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
 from impl.storage.disks import DataDisk, StoreOptions
@@ -56,7 +57,7 @@ class Process:
     budget: MemoryQuota
     bodies: Disk
     model: Model
-    may_shed: bool
+    advanced: AdvancedSettings
     full: set[Path] = field(default_factory=set)
     failing: set[Path] = field(default_factory=set)
 
@@ -94,11 +95,16 @@ class Process:
         except AmberioError as error:
             self.explain(error, path)
 
+    @property
+    def may_shed(self) -> bool:
+        """May it refuse work as overloaded? Only with small limits."""
+        return self.advanced != ADVANCED_DEFAULTS
+
 
 class Machine:
     """The hardware, which outlives its processes. `retired` has the disk that was replaced last, and its successor."""
 
-    def __init__(self, rng: random.Random, model: Model, may_shed: bool) -> None:
+    def __init__(self, rng: random.Random, model: Model, advanced: AdvancedSettings) -> None:
         self.disks: dict[Path, SimDisk] = {}
         self.spaces: dict[Path, SimSpace] = {}
         self.retired: tuple[Path, Path] | None = None
@@ -106,7 +112,7 @@ class Machine:
         self.is_only_copy = rng.random() < 0.3
         self._rng = rng
         self._model = model
-        self._may_shed = may_shed
+        self.advanced = advanced
         self._names = count(1)
         self._slots: dict[Path, list[int]] = {}
         self._empty: set[Path] = set()
@@ -146,7 +152,9 @@ class Machine:
         """Open each disk; `undo` abandons them. Raises AmberioError."""
         each = {}
         for directory, weight in setup.weights.items():
-            engine = open_engine(setup.engine, directory, EngineOptions(self.disks[directory], budget))
+            engine = open_engine(
+                setup.engine, directory, EngineOptions(self.disks[directory], budget, advanced=self.advanced)
+            )
             each[directory] = DataDisk(engine, self._options(setup), weight, reserves.get(directory))
             undo.callback(each[directory].abandon)
         return each
@@ -161,6 +169,7 @@ class Machine:
             self._model.total_slots,
             is_tiered=lambda path: path.startswith(TIERED),
             is_only_copy=lambda: self.is_only_copy,
+            advanced=self.advanced,
         )
 
     def restore(self) -> None:
@@ -203,7 +212,7 @@ class Machine:
         disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)
         full = {directory for directory in each if self.disks[directory].free_bytes is not None}
-        return Process(store, each, directories, trace, room, budget, bodies, self._model, self._may_shed, full)
+        return Process(store, each, directories, trace, room, budget, bodies, self._model, self.advanced, full)
 
     def _begin_disk_generation(self, store: Store, each: Mapping[Path, DataDisk], directories: Sequence[Path]) -> None:
         if store.records.is_initialised:

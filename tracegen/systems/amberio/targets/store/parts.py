@@ -71,6 +71,7 @@ class Parts:
             self._places,
             cast(Disk, self._disk),
             lambda slot: process.room.has_space_for_parts(process.directories[slot]),
+            process.advanced,
         )
         self._disk.before_removal = lambda: self._model.expect(
             self.store.uses._lock.locked(), "a part is removed while another thread may find it, and rely on it"

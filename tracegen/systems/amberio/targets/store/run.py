@@ -6,10 +6,11 @@ import random
 from contextlib import suppress
 from typing import Final
 
+from impl.config.limits import AdvancedSettings
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.systems.amberio.sim.small_limits import draw_advanced
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
 from tracegen.systems.amberio.targets.store.machine import Killed, Machine
@@ -31,19 +32,18 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         sim.loop.latency = lambda _: WORK_S * rng.random() ** 2
         sim.loop.lateness = lambda _: rng.choice((0, 0, WORK_S * rng.random()))
         is_small = rng.random() < 0.5
-        run = _Run(sim.loop, rng, is_small)
+        run = _Run(sim.loop, rng, draw_advanced(seed, is_small=is_small, has_few_keys=is_small))
         sim.at_exit(run.let_go)
-        with changed_limits(short_scans(seed) + small_limits(seed, "impl.storage.") if is_small else []):
-            errors = sim.errors_of(run.execute())
+        errors = sim.errors_of(run.execute())
         return RunResult.of([*run.model.found, *errors], run.model.counts)
 
 
 class _Run:
-    def __init__(self, loop: SimLoop, rng: random.Random, is_small: bool) -> None:
+    def __init__(self, loop: SimLoop, rng: random.Random, advanced: AdvancedSettings) -> None:
         self.model = Model(rng.choice((3, 8)))
         self._loop = loop
         self._rng = rng
-        self._machine = Machine(rng, self.model, may_shed=is_small)
+        self._machine = Machine(rng, self.model, advanced)
         self._bodies = Bodies(rng)
         self._session: Session | None = None
         self._earlier: dict[str, bytes] = {}

@@ -6,15 +6,15 @@ from contextlib import suppress
 from functools import partial
 from itertools import permutations
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
 from impl.cluster import wire
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
-from impl.node.membership import driver, moves, transfer
+from impl.node.membership import moves
 from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.membership.register import PATH
 from impl.node.runtime import NodeRuntime
@@ -78,9 +78,14 @@ class Operated(SimCluster):
                 self.wire(*pair).cut()
 
 
-def run(shape: ClusterShape, directory: Path, story: Callable[[Operated], Awaitable[None]]) -> None:
+def run(
+    shape: ClusterShape,
+    directory: Path,
+    story: Callable[[Operated], Awaitable[None]],
+    advanced: AdvancedSettings = ADVANCED_DEFAULTS,
+) -> None:
     loop = SimLoop(120)
-    cluster = Operated(shape, RunPaths(directory), loop, "1", trace=False)
+    cluster = Operated(shape, RunPaths(directory), loop, "1", trace=False, advanced=advanced)
 
     async def main() -> None:
         await cluster.start()
@@ -180,10 +185,7 @@ def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path:
     run(ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
 
 
-def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(driver, "ABSENT_S", 1)
+def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_path: Path) -> None:
 
     async def story(cluster: Operated) -> None:
         await cluster.kill("n5")
@@ -195,7 +197,7 @@ def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
         await cluster.start_node("n5")
         await cluster.until(lambda now: now.is_finalized)
 
-    run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, story)
+    run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, story, AdvancedSettings(receiver_wait_s=1))
 
 
 def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
@@ -297,6 +299,10 @@ def test_a_move_yields_to_busy_clients_but_goes_on(tmp_path: Path) -> None:
         reading.cancel()
 
     for is_busy in (False, True):
-        with patch.object(transfer, "PATH_CONCURRENCY", 1):
-            run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path / str(is_busy), partial(story, is_busy=is_busy))
+        run(
+            ClusterShape(nodes=4, spares=1, slots=1),
+            tmp_path / str(is_busy),
+            partial(story, is_busy=is_busy),
+            AdvancedSettings(read_concurrency=1),
+        )
     assert took_s[1] > 3 * took_s[0], "in virtual time"

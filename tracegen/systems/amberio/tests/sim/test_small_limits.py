@@ -1,42 +1,42 @@
-"""Small limits reach all of the server's code for one run, and are gone afterwards."""
+"""Every advanced setting gets small values in the simulator, and these reach the server."""
 
 import re
-import sys
 from itertools import count
 from pathlib import Path
 
 import pytest
+from msgspec.structs import asdict
 
+from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
+from impl.config.schema import read
+from impl.config.source import Errors, Source
+from impl.model import PART_BYTES
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.backends import check_backend
 from tracegen.systems.amberio.generator.extensions import CORNER_EVERY, corners, rotation
 from tracegen.systems.amberio.scenario import find
 from tracegen.systems.amberio.sim.session import simulate
-from tracegen.systems.amberio.sim.small_limits import SMALL, draw_small, limits_of
-
-PARTS = ("impl.model", "PART_BYTES")
+from tracegen.systems.amberio.sim.small_limits import SMALL, draw_advanced
 
 
-def limits() -> dict[tuple[str, str], int]:
-    return {(module, name): getattr(sys.modules[module], name) for module, names in SMALL.items() for name in names}
+def test_every_advanced_setting_has_values_below_its_default() -> None:
+    assert tuple(SMALL) == AdvancedSettings.__struct_fields__
+    assert all(max(values) < getattr(ADVANCED_DEFAULTS, name) for name, values in SMALL.items())
 
 
-def test_each_small_limit_is_one_that_the_server_has_and_is_smaller() -> None:
-    assert all(max(SMALL[module][name]) < usual for (module, name), usual in limits().items())
-
-
-@pytest.mark.parametrize("seed", range(5))
-def test_a_run_has_the_limits_that_its_seed_draws_and_leaves_none_behind(seed: int) -> None:
-    usual = limits()
-    with limits_of(find("queues-overflow"), seed):
-        assert limits() == usual | draw_small(seed) != usual
-    with limits_of(find("quiet"), seed):
-        assert limits() == usual
+@pytest.mark.parametrize("seed", range(20))
+def test_what_a_seed_draws_is_a_valid_configuration(seed: int) -> None:
+    drawn, errors = draw_advanced(seed, is_small=True, has_few_keys=True), Errors("drawn")
+    assert read(AdvancedSettings, Source(asdict(drawn), errors)) == drawn != ADVANCED_DEFAULTS
+    errors.raise_any()
+    assert draw_advanced(seed, is_small=False, has_few_keys=False) == ADVANCED_DEFAULTS
 
 
 def test_with_small_limits_a_small_body_has_several_parts(tmp_path: Path) -> None:
-    seed = next(seed for seed in count() if PARTS in draw_small(seed))
+    seed = next(
+        seed for seed in count() if draw_advanced(seed, is_small=True, has_few_keys=False).part_bytes < PART_BYTES
+    )
     run_paths = RunPaths(tmp_path / "run")
     assert simulate(find("transfers-broken-off"), seed, run_paths).problems == []
     assert re.search(r'"etag":"[0-9a-f]{32}-3"', run_paths.history.read_text())
