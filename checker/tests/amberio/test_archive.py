@@ -102,7 +102,7 @@ def test_an_invalidation_is_explained_by_a_late_older_write_or_a_newer_deletion_
     assert accusations([*held, put(FIRST, "e1")], [*ALL, invalidation(2)]) == []
     assert accusations([*held, delete("e2")], [*ALL, invalidation(2)]) == []
     (line,) = accusations(held, [*ALL, invalidation(2)])
-    assert line.startswith("n1.1.99 doubts that the archive has generation 2 of run/k")
+    assert line.startswith("n1.1.99 invalidates generation 2 of run/k")
     # where there is no object, a deletion counts as held until a late write arrives
     looked = ArchiveEvent(node="n1", incarnation=1, seq=5, event="Probe", path="run/k", generation=3, deleted=True)
     assert accusations([put(FIRST, "e1")], [FIRST, looked, invalidation(3)]) == []
