@@ -1,4 +1,4 @@
-"""The Iceberg catalog on one node: commits beside PostgreSQL's, many appenders, many tables, many snapshots."""
+"""The Iceberg catalog on one node: commits vs. PostgreSQL's, many appenders, many tables, many snapshots."""
 
 import json
 import os

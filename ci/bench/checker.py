@@ -1,4 +1,4 @@
-"""How fast the checker is: whole `checker verify` processes on synthetic honest traces of three sizes.
+"""How fast the checker is: whole `checker verify` processes on synthetic valid traces of three sizes.
 
 `python -m ci.bench.checker` prints a table; seconds are from start to exit, memory is the most that the process and its
 JVMs held together. On other machines, or beside other work, read the figures as ratios.

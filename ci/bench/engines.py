@@ -1,4 +1,4 @@
-"""The storage engines beside each other, each in one node: requests a second, and CPU time for one."""
+"""The storage engines compared, each in one node: requests a second, and CPU time for one."""
 
 import tempfile
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Erasure coding: its libraries, 64 MiB objects as 4+2 shards beside three copies, and the repair of a lost disk.
+"""Erasure coding: its libraries, 64 MiB objects as 4+2 shards vs. three copies, and the repair of a lost disk.
 
 `python -m ci.bench erasure`; REPAIR_MIB in the environment sets how much the lost disk held. All nodes share this
 machine, and fsync is on. Bytes on the wire are those of the loopback interface, less the client's own, so nothing

@@ -1,4 +1,4 @@
-"""How fast are histories judged, and how well is the deadline kept? `python -m ci.bench histories` prints a table.
+"""How fast are histories checked, and how well is the deadline kept? `python -m ci.bench histories` prints a table.
 
 Histories come from simulated systems: about ten operations in progress, one object, a tenth of the outcomes unknown.
 A transaction has one to four steps. Reading the file is timed on its own.

@@ -1,4 +1,4 @@
-"""The CPU time of listing 10,000 keys in one process, from SQLite to XML: packed pages beside the general merge."""
+"""The CPU time of listing 10,000 keys in one process, from SQLite to XML: packed pages vs. the general merge."""
 
 import asyncio
 import gc

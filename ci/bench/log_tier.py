@@ -1,4 +1,4 @@
-"""The log-authoritative tier beside the SQLite engine and SlateDB, as libraries; and beside registers, in a node.
+"""The log-authoritative tier vs. the SQLite engine and SlateDB, as libraries; and vs. registers, in a node.
 
 An append of ours is synced to the file log, and then applied. SlateDB writes to a directory, which it does not sync,
 and it opens after a clean stop; ours and SQLite, after a kill. ENTRIES is the size of the recovery. SLATEDB_PYTHON
@@ -71,7 +71,7 @@ class Ours:
     def read(self, number: int) -> object:
         return self._engine.read(key(number), self._engine.state.applied)
 
-    def settle(self) -> None:
+    def quiesce(self) -> None:
         for _ in range(2):  # the second writes all pages
             self._engine.pager.checkpoint()
 
@@ -96,7 +96,7 @@ class Sqlite:
     def read(self, number: int) -> object:
         return self._engine.read_all([key(number)])
 
-    def settle(self) -> None:
+    def quiesce(self) -> None:
         self._engine.checkpoint()
 
     def close(self) -> None:
@@ -122,10 +122,10 @@ def of_engine(kind: type[Ours] | type[Sqlite], root: Path) -> Figures:
     found = {}
     with closing(kind(root / "appends")) as store:
         for batch in (1, 64):
-            store.settle()
+            store.quiesce()
             before_bytes, count = written_bytes(), 200 * batch
             found[f"appends {batch}"] = count / seconds(partial(write, store, count, batch, 1024), time.monotonic)
-        store.settle()
+        store.quiesce()
         found["amplification"] = (written_bytes() - before_bytes) / (count * 1024)
         found["read"] = seconds(lambda: all(map(store.read, range(READS)))) / READS
     with closing(kind(root / "recovery")) as store:

@@ -1,4 +1,4 @@
-"""S3 throughput and latency on one node and three, beside Ceph RGW, Garage and moto in the same run.
+"""S3 throughput and latency on one node and three, vs. Ceph RGW, Garage and moto in the same run.
 
 `python -m ci.bench.server --help`. Client and servers share this machine's cores, and one store runs at a time. Compare
 ratios, not absolute numbers. A store that is not installed is left out, and the table says so.
@@ -67,7 +67,7 @@ def cases() -> Iterator[Case]:
         "64 MiB": (64 * MIB, 4, 1),
     }
     written = {
-        name: Load("PUT", keys(str(size), count), size, at_once) for name, (size, count, at_once) in sizes.items()
+        name: Load("PUT", keys(str(size), count), size, clients) for name, (size, count, clients) in sizes.items()
     }
     small, large = written["4 KiB"], written["64 MiB"]
     for name, load in written.items():

@@ -30,7 +30,7 @@ SHARE = 0.9
 
 
 @dataclass(frozen=True)
-class Row:
+class ShrinkResult:
     mutant: str
     seed: int | None
     shrunk: Shrunk | None
@@ -57,25 +57,25 @@ class Row:
         )
 
 
-def measure(mutant: str, seeds: int) -> Row:
+def measure(mutant: str, seeds: int) -> ShrinkResult:
     """Find the first seed that shows the mutant, and shrink it."""
-    room = Path(tempfile.mkdtemp(prefix="amberio-bench-"))
+    directory = Path(tempfile.mkdtemp(prefix="amberio-bench-"))
     try:
         for seed in range(1, seeds + 1):
-            outcome = run_case(Case(seed), room, (mutant,))
+            outcome = run_case(Case(seed), directory, (mutant,))
             if not outcome.found:
                 continue
             if not outcome.kept:
-                return Row(mutant, seed, None, 0.0, f"nothing to shrink: {outcome.found[0][:80]}")
+                return ShrinkResult(mutant, seed, None, 0.0, f"nothing to shrink: {outcome.found[0][:80]}")
             began_s = time.process_time()
             try:
                 shrunk = shrink(RunPaths(Path(outcome.kept)))
             except HarnessError as error:
-                return Row(mutant, seed, None, time.process_time() - began_s, str(error)[:80])
-            return Row(mutant, seed, shrunk, time.process_time() - began_s)
-        return Row(mutant, None, None, 0.0, f"not shown by {seeds} seeds")
+                return ShrinkResult(mutant, seed, None, time.process_time() - began_s, str(error)[:80])
+            return ShrinkResult(mutant, seed, shrunk, time.process_time() - began_s)
+        return ShrinkResult(mutant, None, None, 0.0, f"not shown by {seeds} seeds")
     finally:
-        shutil.rmtree(room, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def main(

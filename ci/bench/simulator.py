@@ -21,7 +21,7 @@ SEEDS = range(1, 501)
 
 
 def main() -> None:
-    """Print the cost of idle seconds for some sizes, then the runs that a minute has room for."""
+    """Print the cost of idle seconds for some sizes, then the runs that fit into a minute."""
     for count in NODES:
         print(f"{IDLE_S:g} simulated seconds, {count} idle nodes: {idle(count):.3f} s")
     jobs = os.cpu_count() or 1

@@ -1,4 +1,4 @@
-"""Synthetic honest traces of the register protocol, as a run directory: what the checker's benchmark judges.
+"""Synthetic valid traces of the register protocol, as a run directory: what the checker's benchmark checks.
 
 No server runs here: three nodes act in lockstep, and every event is what spec/register/Register.tla allows. It takes
 the fast path, takeovers by another coordinator, refusals, conditional writes and quorum reads, so a checker that
@@ -362,7 +362,7 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
 
 
 def main(out: Path, events: int = 10_000, paths: int | None = None, seed: int = 1) -> None:
-    """Generate the traces of an honest cluster."""
+    """Generate the traces of a correct cluster."""
     events = generate(out, events, paths, seed)
     sys.stdout.write(f"{out}: {events} events\n")
 

@@ -14,7 +14,7 @@ def main(
     targets: Annotated[list[str] | None, typer.Argument(help=f"Of {NAMES}; all by default.")] = None,
     inputs: Annotated[int, typer.Option(help="For each target.")] = 1_000_000,
     seed: Annotated[int, typer.Option(help="The same seed gives the same inputs.")] = 1,
-    unguided: Annotated[bool, typer.Option("--by-chance", help="Without atheris, even if installed.")] = False,
+    unguided: Annotated[bool, typer.Option("--unguided", help="Without atheris, even if installed.")] = False,
 ) -> None:
     """Fuzz the parsers of untrusted input. Ends with 1 if one crashed."""
     if unknown := set(targets or ()) - {target.name for target in TARGETS}:

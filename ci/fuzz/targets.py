@@ -44,7 +44,7 @@ _CHUNKED: Final = [Payload(kind, chain=CHAIN if kind.signed_chunks else None) fo
 _HEAD: Final = Head(1, False, "etag", 1000, "", 1_369_353_600_000, b"", (), ())
 
 
-class Target(msgspec.Struct, frozen=True):
+class FuzzTarget(msgspec.Struct, frozen=True):
     """A parser, and the seeds for its inputs."""
 
     name: str
@@ -323,18 +323,18 @@ def _of_iam_calls() -> tuple[bytes, ...]:
 
 
 TARGETS: Final = (
-    Target("sigv4-headers", _signed_headers, _of_headers()),
-    Target("sigv4-presigned", _presigned, (presign().query.encode(), presign(expires_s=604800).query.encode())),
-    Target("aws-chunked", _chunked, _of_chunks()),
-    Target("xml", _xml, tuple(bytes([at]) + body for at, body in enumerate((*_XML, _BOMB)))),
-    Target("query", _query, _QUERIES),
-    Target("rules", rules.read, rules.SEEDS),
-    Target("form", _form, _of_forms()),
-    Target("encryption", encryption_and_queries.encryption, encryption_and_queries.OF_ENCRYPTION),
-    Target("website", encryption_and_queries.website, encryption_and_queries.OF_WEBSITES),
-    Target("select", encryption_and_queries.query, encryption_and_queries.OF_QUERIES),
-    Target("shards", shards.decode, shards.SEEDS),
-    Target("policy", _policy, _of_policies()),
-    Target("iam", _iam_call, _of_iam_calls()),
-    Target("storage", storage.run, storage.SEEDS),
+    FuzzTarget("sigv4-headers", _signed_headers, _of_headers()),
+    FuzzTarget("sigv4-presigned", _presigned, (presign().query.encode(), presign(expires_s=604800).query.encode())),
+    FuzzTarget("aws-chunked", _chunked, _of_chunks()),
+    FuzzTarget("xml", _xml, tuple(bytes([at]) + body for at, body in enumerate((*_XML, _BOMB)))),
+    FuzzTarget("query", _query, _QUERIES),
+    FuzzTarget("rules", rules.read, rules.SEEDS),
+    FuzzTarget("form", _form, _of_forms()),
+    FuzzTarget("encryption", encryption_and_queries.encryption, encryption_and_queries.OF_ENCRYPTION),
+    FuzzTarget("website", encryption_and_queries.website, encryption_and_queries.OF_WEBSITES),
+    FuzzTarget("select", encryption_and_queries.query, encryption_and_queries.OF_QUERIES),
+    FuzzTarget("shards", shards.decode, shards.SEEDS),
+    FuzzTarget("policy", _policy, _of_policies()),
+    FuzzTarget("iam", _iam_call, _of_iam_calls()),
+    FuzzTarget("storage", storage.run, storage.SEEDS),
 )

@@ -99,12 +99,12 @@ _RULES: Final = (
     _stat("Longest lag of a target", "s", _most(m.UNDELIVERED_OLDEST_SECONDS)),
     _stat("Replicated", "Bps", rate(m.REPLICATED_BYTES)),
     _stat("Fewest lifecycle passes of a node in 24 h", "none", f"round(min(increase({_PASSES}[1d])))"),
-    Panel("Changes that a target is owed", "short", _by("target", _most, m.UNDELIVERED)),
+    Panel("Pending deliveries", "short", _by("target", _most, m.UNDELIVERED)),
     Panel("Lag of replication and notifications", "s", _by("target", _most, m.UNDELIVERED_OLDEST_SECONDS)),
     Panel("Deliveries", "ops", _by("target,outcome", rate, m.DELIVERIES)),
     Panel("Replication traffic", "Bps", _by("target", rate, m.REPLICATED_BYTES)),
     Panel("Lifecycle steps", "ops", _by("action", rate, m.LIFECYCLE_STEPS)),
-    Panel("Lifecycle steps put off", "ops", _by(PER_NODE, rate, m.LIFECYCLE_ERRORS)),
+    Panel("Lifecycle steps deferred", "ops", _by(PER_NODE, rate, m.LIFECYCLE_ERRORS)),
 )
 _USED: Final = f"1 - {series(m.DISK_FREE_BYTES.name)} / {series(m.DISK_SIZE_BYTES.name)}"
 _DISKS: Final = (
@@ -129,10 +129,10 @@ _ARCHIVE: Final = (
     _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),
     _stat("Lag", "s", _most(m.UNSHIPPED_OLDEST_SECONDS)),
     _stat("Largest backlog", "bytes", _most(m.UNSHIPPED_BYTES)),
-    _stat("Most objects set aside", "none", _most(m.QUARANTINED)),
+    _stat("Most objects quarantined", "none", _most(m.QUARANTINED)),
     Panel("Lag", "s", _by(PER_NODE, value, m.UNSHIPPED_OLDEST_SECONDS)),
     Panel("Backlog", "bytes", _by(PER_NODE, value, m.UNSHIPPED_BYTES)),
-    Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, settled=m.FINALIZED, failed=m.SHIPPING_FAILURES)),
+    Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, finalized=m.FINALIZED, failed=m.SHIPPING_FAILURES)),
     Panel("Requests", "reqps", _by("operation,outcome", rate, m.ARCHIVE_REQUESTS)),
     Panel("Latency, p99", "s", _by("operation", _P99, m.ARCHIVE_SECONDS)),
     Panel("Traffic", "Bps", _rates(sent=m.ARCHIVE_SENT_BYTES, received=m.ARCHIVE_RECEIVED_BYTES)),

@@ -72,8 +72,8 @@ def document(uid: str, dashboard: Dashboard) -> str:
         "links": [{"type": "dashboards", "tags": ["amberio"], "keepTime": True}],
         "templating": {"list": variables},
     }
-    places = zip(dashboard.panels, _places(dashboard.panels), strict=True)
-    panels = ",\n  ".join(json.dumps(_panel(number, *placed)) for number, placed in enumerate(places, start=1))
+    positions = zip(dashboard.panels, _positions(dashboard.panels), strict=True)
+    panels = ",\n  ".join(json.dumps(_panel(number, *placed)) for number, placed in enumerate(positions, start=1))
     fields = "".join(f' "{name}": {json.dumps(field)},\n' for name, field in head.items())
     return f'{{\n{fields} "panels": [\n  {panels}\n ]\n}}\n'
 
@@ -83,17 +83,17 @@ def _variable(label: str, of: str) -> dict[str, object]:
     return {"name": label, "type": "query", "datasource": _SOURCE, "query": query, "refresh": 2, "sort": 1}
 
 
-def _places(panels: Sequence[Panel]) -> list[dict[str, int]]:
+def _positions(panels: Sequence[Panel]) -> list[dict[str, int]]:
     """Rows of four stats, or of three graphs."""
-    places: list[dict[str, int]] = []
+    positions: list[dict[str, int]] = []
     x = y = 0
     for panel in panels:
         width, height = (6, 4) if panel.type == "stat" else (8, 8)
-        if places and (x + width > COLUMNS or height != places[-1]["h"]):
-            x, y = 0, y + places[-1]["h"]
-        places.append({"x": x, "y": y, "w": width, "h": height})
+        if positions and (x + width > COLUMNS or height != positions[-1]["h"]):
+            x, y = 0, y + positions[-1]["h"]
+        positions.append({"x": x, "y": y, "w": width, "h": height})
         x += width
-    return places
+    return positions
 
 
 def _panel(number: int, panel: Panel, place: dict[str, int]) -> dict[str, object]:

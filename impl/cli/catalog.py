@@ -18,6 +18,13 @@ from impl.services.catalog.entries import SEPARATOR
 Level = Annotated[str, typer.Argument(metavar="WAREHOUSE[.NAMESPACE]", help='Write "a.b" for a name with dots.')]
 OfTable = Annotated[str | None, typer.Option("--table", metavar="NAME", help="Only this table of the namespace.")]
 TableName = Annotated[str, typer.Argument(metavar="WAREHOUSE.NAMESPACE.TABLE")]
+app = group("Iceberg warehouses, namespaces and tables.")
+warehouses_app = subgroup(app, "warehouses", "Access to Iceberg tables. Every bucket is a warehouse.")
+namespaces_app = subgroup(app, "namespaces", "Namespaces of the Iceberg catalog.")
+Pairs = Annotated[list[str] | None, typer.Argument(metavar="[KEY=VALUE]...")]
+Removes = Annotated[bool, typer.Option("--none", help="Remove what is set.")]
+SNAPSHOTS_SHOWN = 10
+tables_app = subgroup(app, "tables", "Iceberg tables: their content, data filters and maintenance.")
 
 
 class Named(NamedTuple):
@@ -61,13 +68,6 @@ def table_named(session: Session, text: str) -> Named:
 def pairs(texts: list[str] | None) -> dict[str, str]:
     """Arguments of the form KEY=VALUE."""
     return {key: value for key, _, value in (text.partition("=") for text in texts or ())}
-
-
-app = group("Iceberg warehouses, namespaces and tables.")
-warehouses_app = subgroup(app, "warehouses", "Access to Iceberg tables. Every bucket is a warehouse.")
-namespaces_app = subgroup(app, "namespaces", "Namespaces of the Iceberg catalog.")
-Pairs = Annotated[list[str] | None, typer.Argument(metavar="[KEY=VALUE]...")]
-Removes = Annotated[bool, typer.Option("--none", help="Remove what is set.")]
 
 
 @command(warehouses_app, "catalog warehouses storage-key lake", name="storage-key")
@@ -175,10 +175,6 @@ def limits(
         named.ask("PUT", "/encryption-policy", required_location_prefix=prefix)
     found = named.ask("GET", "/quota") | named.ask("GET", "/encryption-policy")
     session.show(found, table(list(found), [list(found.values())]))
-
-
-SNAPSHOTS_SHOWN = 10
-tables_app = subgroup(app, "tables", "Iceberg tables: their content, data filters and maintenance.")
 
 
 def _duration(meaning: str) -> Any:

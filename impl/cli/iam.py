@@ -15,6 +15,13 @@ from impl.cli.iam_client import Force, ForGroup, ForRole, ForUser, Iam, Tenant, 
 from impl.cli.session import Session
 
 app = group("Users, keys, groups, policies, roles and tenants.")
+users_app = subgroup(app, "users", "Users: people and programs with keys and rights of their own.")
+keys_app = subgroup(app, "keys", "Access keys of users and tenants.")
+Owner = Annotated[str | None, typer.Argument(help="By default yourself, or the tenant.")]
+groups_app = subgroup(app, "groups", "Groups: users who share policies.")
+policies_app = subgroup(app, "policies", "Managed policies, and who has them.")
+roles_app = subgroup(app, "roles", "Roles: rights that trusted callers take on for a while.")
+tenants_app = subgroup(app, "tenants", "Tenants: accounts with their own buckets, users and policies.")
 
 
 @command(app, "iam whoami")
@@ -77,9 +84,6 @@ def _bucket_policy(session: Session, arn: str) -> str | None:
         raise
 
 
-users_app = subgroup(app, "users", "Users: people and programs with keys and rights of their own.")
-
-
 @command(users_app, "iam users list")
 def list_users(session: Session, tenant: Tenant = None) -> None:
     """List the account's users."""
@@ -125,10 +129,6 @@ def _keys(iam: Iam, user: str) -> list[str]:
     return [each["AccessKeyId"] for each in iam.every("ListAccessKeys", "AccessKeyMetadata", UserName=user)]
 
 
-keys_app = subgroup(app, "keys", "Access keys of users and tenants.")
-Owner = Annotated[str | None, typer.Argument(help="By default yourself, or the tenant.")]
-
-
 @command(keys_app, "iam keys list ann")
 def list_keys(session: Session, user: Owner = None, tenant: Tenant = None) -> None:
     """List a user's keys."""
@@ -168,9 +168,6 @@ def enable_key(session: Session, key: str, user: Owner = None, tenant: Tenant = 
 def delete_key(session: Session, key: str, user: Owner = None, tenant: Tenant = None) -> None:
     """Revoke a key for good."""
     Iam(session, tenant).change("DeleteAccessKey", f"Deleted {key}.", UserName=user, AccessKeyId=key)
-
-
-groups_app = subgroup(app, "groups", "Groups: users who share policies.")
 
 
 @command(groups_app, "iam groups list")
@@ -215,9 +212,6 @@ def delete_group(session: Session, name: str, force: Force = False, tenant: Tena
 
 def _users(iam: Iam, name: str) -> list[str]:
     return [user["UserName"] for user in iam.every("GetGroup", "Users", GroupName=name)]
-
-
-policies_app = subgroup(app, "policies", "Managed policies, and who has them.")
 
 
 @command(policies_app, "iam policies list")
@@ -300,9 +294,6 @@ def _drop_versions(iam: Iam, arn: str, kept: int) -> None:
         iam.call("DeletePolicyVersion", PolicyArn=arn, VersionId=version["VersionId"])
 
 
-roles_app = subgroup(app, "roles", "Roles: rights that trusted callers take on for a while.")
-
-
 @command(roles_app, "iam roles list")
 def list_roles(session: Session, tenant: Tenant = None) -> None:
     """List the account's roles."""
@@ -360,9 +351,6 @@ def assume_role(
 def delete_role(session: Session, name: str, force: Force = False, tenant: Tenant = None) -> None:
     """Delete a role, which ends its sessions."""
     Iam(session, tenant).delete("Role", name, force)
-
-
-tenants_app = subgroup(app, "tenants", "Tenants: accounts with their own buckets, users and policies.")
 
 
 @command(tenants_app, "iam tenants list")

@@ -18,6 +18,12 @@ Size = Annotated[int, typer.Argument(parser=parse_size, metavar="SIZE", help="By
 ImageFormat = Annotated[Format, typer.Option("--format", help="qcow2 needs qemu-img.")]
 
 app = group("Block volumes and their snapshots.")
+Snapshot = Annotated[str, typer.Argument(metavar="VOLUME@SNAPSHOT", help="The snapshot.")]
+NewName = Annotated[str, typer.Argument(help="The name of the new volume.")]
+Store = Annotated[
+    str | None, typer.Option(metavar="NAME", help="The AWS profile of another S3 store, with its endpoint_url.")
+]
+snapshots_app = subgroup(app, "snapshots", "Snapshots of volumes: take, clone, roll back to, export and back up.")
 
 
 def show_volumes(session: Session, result: Any) -> None:
@@ -179,15 +185,6 @@ def collect(session: Session) -> None:
     with progress("collecting"):
         result = session.admin("DELETE", "/volume-garbage")
     session.show(result, f"deleted {size(result['size_bytes'])} in {result['registers']} objects")
-
-
-Snapshot = Annotated[str, typer.Argument(metavar="VOLUME@SNAPSHOT", help="The snapshot.")]
-NewName = Annotated[str, typer.Argument(help="The name of the new volume.")]
-Store = Annotated[
-    str | None, typer.Option(metavar="NAME", help="The AWS profile of another S3 store, with its endpoint_url.")
-]
-
-snapshots_app = subgroup(app, "snapshots", "Snapshots of volumes: take, clone, roll back to, export and back up.")
 
 
 def _path(snapshot: str, other: str | None = None) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Annotated, Final, Literal, Self, get_args
 from urllib.parse import urlsplit
 
-from impl.config.schema import GIB, KIB, MIB, Agreed, Match, Range, Seconds, Secret, Section
+from impl.config.schema import GIB, KIB, MIB, Agreed, Confidential, Match, Range, Seconds, Section
 from impl.config.source import HIDDEN, Source
 from impl.config.tls import PeerTlsSettings
 
@@ -38,7 +38,7 @@ class TargetSettings(Section, frozen=True):
     """`webhook` and `file` take notifications, `s3` takes replicas."""
     accounts: tuple[str, ...] = ()
     """Required: the accounts whose buckets may use it; `*` for all."""
-    url: Annotated[str, Secret()] = ""
+    url: Annotated[str, Confidential()] = ""
     """The address of a webhook, or the endpoint of an S3 store."""
     path: Path | None = None
     """The file that each node appends to."""

@@ -111,7 +111,7 @@ class Agreed:
 
 
 @dataclass(frozen=True)
-class Secret:
+class Confidential:
     """The value may contain a secret, although the name of the setting does not say so (secret_values.py)."""
 
 
@@ -160,7 +160,7 @@ class Setting:
     @property
     def is_secret(self) -> bool:
         """Must its value stay out of error messages and logs?"""
-        return names_a_secret(self.name) or self.marker(Secret) is not None
+        return names_a_secret(self.name) or self.marker(Confidential) is not None
 
     @property
     def expected(self) -> str:

@@ -14,13 +14,13 @@ from impl.config.schema import (
     MIB,
     Address,
     Agreed,
+    Confidential,
     Derived,
     Key,
     Match,
     Positive,
     Range,
     Seconds,
-    Secret,
     Section,
 )
 from impl.config.source import Source
@@ -105,8 +105,8 @@ class ArchiveSettings(Section, frozen=True):
     """After this time a request to the archive can no longer take effect. S3 rejects signatures after 15 minutes."""
     ship_concurrency: Annotated[int, Range(1, 256)] = 8
     """How many objects a node ships concurrently."""
-    refused_again_s: Seconds = 600.0
-    """The interval between retries of an object that the archive refuses while it accepts others."""
+    quarantine_retry_s: Seconds = 600.0
+    """The interval between retries of a quarantined object: one that the archive refuses while it accepts others."""
 
     def validated(self, source: Source) -> Self:
         if self.kind == "none" and (self.mode != "none" or any(rule.mode != "none" for rule in self.rules)):
@@ -199,7 +199,7 @@ class LogSettings(Section, frozen=True):
     """For `file` and `server`: where the log is stored."""
     address: Annotated[Address | None, Key(alias="/log_address"), Agreed(str)] = None
     """For `server`: where it listens."""
-    url: Annotated[str, Key(alias="/log_url"), Secret(), Agreed(_without_credentials)] = ""
+    url: Annotated[str, Key(alias="/log_url"), Confidential(), Agreed(_without_credentials)] = ""
     """For `redis`: `redis://` or `rediss://`, with host and port."""
     password: str = ""
     """For `redis`: the password, best as `${NAME}`."""

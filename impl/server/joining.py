@@ -43,7 +43,7 @@ class SeedRegistry:
 
 
 class Joined(msgspec.Struct, frozen=True):
-    """The settings of a joining node, and what it fetched. `notice` is set if an old copy had to be used."""
+    """The settings of a joining node, and what it fetched. `notice` is set if a saved copy had to be used."""
 
     settings: Settings
     shared: SharedConfig

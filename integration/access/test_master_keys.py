@@ -17,7 +17,7 @@ import urllib3
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
-from integration.support.amberio_command import Ended, amberio
+from integration.support.amberio_command import CommandResult, amberio
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.encrypting import CUSTOMER, ENCRYPTED, WRITING, content, read, upload
 from integration.support.packages import from_conda_forge
@@ -41,7 +41,7 @@ class OperatedNodes(Nodes):
     def as_root(self, node: str = "n1") -> Any:
         return self.client(node, "AKIAROOT", "AKIAROOT-secret")
 
-    def encryption(self, *words: str, node: str = "n1") -> Ended:
+    def encryption(self, *words: str, node: str = "n1") -> CommandResult:
         return amberio(self.ports[node], "encryption", *words)
 
     def reload(self, node: str, *secrets: str) -> None:

@@ -139,7 +139,7 @@ def test_a_data_directory_in_use_is_named_with_its_process(nodes: Nodes, tmp_pat
     assert f"process {nodes.pid('n1')} uses this data directory" in ended.stderr
 
 
-def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_room(
+def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_space(
     tmp_path: Path, small_disk: Path
 ) -> None:
     with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 600.0})) as nodes:
@@ -192,7 +192,7 @@ def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
         assert nodes.put("n1", "kept", body, x_amberio_write_id="w1").status == 201
         fill(small_disk)
         while (refused := nodes.put("n1", "more", os.urandom(size_bytes))).status != 507:
-            assert refused.status in (200, 201)  # there was room in the database
+            assert refused.status in (200, 201)  # there was space in the database
         for _ in range(3):
             again = nodes.put("n1", "kept", body, x_amberio_write_id="w1")
             assert (again.status, again.json["idempotent_replay"]) == (200, True)

@@ -158,15 +158,15 @@ def test_no_field_can_turn_a_call_into_another_request(nodes: GrpcNodes, alice: 
 
 
 @pytest.mark.parametrize("method", list(METHODS))
-def test_a_stranger_gets_nothing(nodes: GrpcNodes, alice: Client, bucket: str, method: str) -> None:
+def test_an_outsider_gets_nothing(nodes: GrpcNodes, alice: Client, bucket: str, method: str) -> None:
     path = f"{bucket}/a"
     alice.call("PutObject", path, data=b"meow")
-    strangers = (
+    outsiders = (
         ({}, "UNAUTHENTICATED"),
         (credentials("AKIAALICE") | {"x-secret-key": "wrong"}, "PERMISSION_DENIED"),
         (credentials("AKIABOB"), "ALREADY_EXISTS" if method == "CreateBucket" else "PERMISSION_DENIED"),
     )
-    for metadata, expected in strangers:
+    for metadata, expected in outsiders:
         client = nodes.grpc("n1", metadata)
         with status(expected):
             if method == "PutObjectStream":

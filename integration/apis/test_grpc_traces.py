@@ -1,4 +1,4 @@
-"""Clients of gRPC, S3 and the native API share one history, which is judged with the nodes' traces."""
+"""Clients of gRPC, S3 and the native API share one history, which is checked with the nodes' traces."""
 
 from pathlib import Path
 

@@ -13,7 +13,7 @@ import pytest
 
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     alter,
     assert_same,
     attempt,
@@ -57,7 +57,7 @@ def aws(tmp_path: Path) -> Aws:
     return lambda url, *words: run(tool("aws"), *words, env=environment(tmp_path, url), cwd=tmp_path)
 
 
-def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, aws: Aws, tmp_path: Path) -> None:
+def test_a_tree_is_synchronised_up_and_down(place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     there = f"s3://{bucket}/"
@@ -71,7 +71,9 @@ def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, aws: Aws,
 
 
 @on_one_node
-def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, aws: Aws, tmp_path: Path) -> None:
+def test_a_second_sync_does_only_what_has_changed(
+    place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path
+) -> None:
     planted = plant(tmp_path / "up", 60)
     [url], there = place.urls, f"s3://{bucket}/"
     aws(url, "s3", "sync", "--only-show-errors", "up", there)
@@ -84,7 +86,7 @@ def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, aws
 
 
 def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
-    place: Place, bucket: str, aws: Aws, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path
 ) -> None:
     large_bytes = SIZES.large_bytes
     md5, there = large_file(tmp_path / "up", large_bytes), f"s3://{bucket}/large one"
@@ -101,7 +103,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
 
 @on_one_node
 def test_a_large_object_is_copied_in_parts_moved_read_in_ranges_and_lent_by_a_url(
-    place: Place, bucket: str, aws: Aws, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path
 ) -> None:
     """An object that is copied in parts loses its metadata: this version of the CLI starts the upload without it."""
     [url], size = place.urls, 17 * 1024 * 1024
@@ -127,7 +129,9 @@ def test_a_large_object_is_copied_in_parts_moved_read_in_ranges_and_lent_by_a_ur
 
 
 @on_one_node
-def test_a_connection_ends_with_an_answer_that_came_instead_of_100_continue(place: Place, bucket: str) -> None:
+def test_a_connection_ends_with_an_answer_that_came_instead_of_100_continue(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     """As S3 does. The AWS CLI sends empty files this way; on an open connection, its next request would hang."""
     named = {"Bucket": bucket, "Key": "empty"}
     url = place.client().generate_presigned_url("put_object", Params=named)
@@ -140,7 +144,7 @@ def test_a_connection_ends_with_an_answer_that_came_instead_of_100_continue(plac
 
 @on_three_nodes
 def test_of_commands_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     def race(number: int) -> subprocess.CompletedProcess[str]:
         (tmp_path / f"{number}").write_bytes(b"%d" % number)

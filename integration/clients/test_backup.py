@@ -16,7 +16,7 @@ from integration.support.clients import (  # noqa: F401
     JOB_S,
     KEY_ID,
     SIZES,
-    Place,
+    ClusterUnderTest,
     on_three_nodes,
     place,
     plant,
@@ -52,7 +52,7 @@ def restic(url: str, *words: str, cwd: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_restic_restores_once_the_attackers_delete_markers_are_removed(place: Place, tmp_path: Path) -> None:
+def test_restic_restores_once_the_attackers_delete_markers_are_removed(place: ClusterUnderTest, tmp_path: Path) -> None:
     need("restic")
     planted, s3 = plant(tmp_path / "tree", SIZES.files), place.client()
     s3.create_bucket(Bucket="restic", ObjectLockEnabledForBucket=True)
@@ -71,7 +71,7 @@ def test_restic_restores_once_the_attackers_delete_markers_are_removed(place: Pl
     assert tree(tmp_path / "restored/tree") == planted
 
 
-def test_blocks_that_are_locked_one_by_one_and_extended_are_read_by_their_versions(place: Place) -> None:
+def test_blocks_that_are_locked_one_by_one_and_extended_are_read_by_their_versions(place: ClusterUnderTest) -> None:
     """As Veeam does: no default retention, a lock with each block, and a longer one when a later backup reuses it."""
     s3, until = place.client(), datetime.now(UTC).replace(microsecond=0) + timedelta(10)
     s3.create_bucket(Bucket="blocks", ObjectLockEnabledForBucket=True)

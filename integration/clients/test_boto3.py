@@ -17,7 +17,7 @@ from s3transfer.manager import TransferManager
 from integration.support.clients import (
     MIB,
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     boto3_at,
     bucket,  # noqa: F401
@@ -37,7 +37,9 @@ pytestmark = pytest.mark.clients
 PARTS = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=8 * MIB)
 
 
-def test_a_tree_goes_up_and_comes_down_by_the_transfer_manager(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_goes_up_and_comes_down_by_the_transfer_manager(
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
+) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("boto3", "tree up", total, len(planted)):
@@ -58,7 +60,7 @@ def test_a_tree_goes_up_and_comes_down_by_the_transfer_manager(place: Place, buc
 
 
 def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_bytes = SIZES.large_bytes
     md5 = large_file(tmp_path / "up", large_bytes)
@@ -77,7 +79,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
 
 @pytest.mark.parametrize("algorithm", ["CRC32", "CRC32C", "SHA1", "SHA256"])
 def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
-    place: Place, bucket: str, tmp_path: Path, algorithm: str
+    place: ClusterUnderTest, bucket: str, tmp_path: Path, algorithm: str
 ) -> None:
     """Except for CRCs, the checksum is one of the parts' checksums; botocore verifies what it can when it reads."""
     md5 = large_file(tmp_path / "up", 9 * MIB)
@@ -89,7 +91,7 @@ def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
     assert head[f"Checksum{algorithm}"].endswith("-2") == (head["ChecksumType"] == "COMPOSITE")
 
 
-def test_reads_at_random_bring_the_bytes_that_are_there(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_reads_at_random_bring_the_bytes_that_are_there(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_file(tmp_path / "up", SIZES.large_bytes)
     place.client().upload_file(str(tmp_path / "up"), bucket, "large", Config=PARTS)
     pieces = spans(SIZES.large_bytes, SIZES.reads)
@@ -106,7 +108,9 @@ def test_reads_at_random_bring_the_bytes_that_are_there(place: Place, bucket: st
             assert got["Body"].read() == file.read(length)
 
 
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(place: Place, bucket: str) -> None:
+def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     """If a node is killed, that happens during one of the races, and it is the preferred replica of that race's key."""
     keys = [f"race {number}" for number in range(SIZES.races)]
     doomed = keys[len(keys) // 2] if place.kills else None
@@ -115,11 +119,11 @@ def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(p
     expected: dict[str, bytes] = {}
     with ThreadPoolExecutor(SIZES.racers) as threads, place.figure("boto3", "races", 0, len(keys)):
         for key in keys:
-            at_once = threading.Barrier(SIZES.racers + 1)
+            barrier = threading.Barrier(SIZES.racers + 1)
 
-            def race(number: int, key: str = key, at_once: threading.Barrier = at_once) -> bytes | None:
+            def race(number: int, key: str = key, barrier: threading.Barrier = barrier) -> bytes | None:
                 body = random.Random(f"{key} {number}").randbytes(1 + number * 30_000)
-                at_once.wait()
+                barrier.wait()
                 try:
                     clients[number % len(clients)].put_object(Bucket=bucket, Key=key, Body=body, IfNoneMatch="*")
                 except ClientError as error:
@@ -128,7 +132,7 @@ def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(p
                 return body
 
             racing = [threads.submit(race, number) for number in range(SIZES.racers)]
-            at_once.wait()
+            barrier.wait()
             if key == doomed and victim:
                 place.kill(victim)
             winners = [body for body in (racer.result() for racer in racing) if body is not None]

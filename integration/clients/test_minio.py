@@ -11,7 +11,7 @@ from integration.support.clients import (
     AWKWARD,
     MIB,
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     bucket,  # noqa: F401
     large_file,
@@ -30,7 +30,7 @@ from integration.support.clients import (
 pytestmark = pytest.mark.clients
 
 
-def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("minio", "tree up", total, len(planted)):
@@ -42,7 +42,7 @@ def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path
 
 
 def test_a_large_object_goes_up_in_parts_comes_down_and_is_read_at_random(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     """It does not use S3's checksums: each part is signed with its SHA-256, or sent with its MD5."""
     large_bytes, key = SIZES.large_bytes, "large//one"
@@ -66,7 +66,7 @@ def test_a_large_object_goes_up_in_parts_comes_down_and_is_read_at_random(
 
 @on_one_node
 def test_objects_are_described_copied_composed_listed_lent_and_removed(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_file(tmp_path / "up", 5 * MIB)
     keys = [*(f"folder//{name}" for name in AWKWARD[:5]), "top"]

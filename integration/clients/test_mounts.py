@@ -12,7 +12,7 @@ import pytest
 
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     boto3_at,
     digests,
@@ -95,7 +95,9 @@ def await_uploads(client: Any, bucket: str, expected: dict[str, str]) -> None:
 
 @on_three_nodes
 @pytest.mark.parametrize("client", ["s3fs", "rclone"])
-def test_a_mount_behaves_like_a_local_directory(client: str, place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_mount_behaves_like_a_local_directory(
+    client: str, place: ClusterUnderTest, bucket: str, tmp_path: Path
+) -> None:
     encrypt_by_default(place.client(), bucket)
     local = tmp_path / "local"
     with (

@@ -10,10 +10,10 @@ import pytest
 
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     bucket,  # noqa: F401
-    large_there_and_back,
+    large_round_trip,
     library,
     on_one_node,
     on_three_nodes,
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.clients
 EACH = 8
 
 
-def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("obstore", "tree up", total, len(planted)):
@@ -41,13 +41,15 @@ def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path
 
 
 def test_a_large_stream_goes_up_in_parts_with_checksums_comes_down_and_is_read_at_random(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
-    large_there_and_back("obstore", place, bucket, tmp_path)
+    large_round_trip("obstore", place, bucket, tmp_path)
 
 
 @on_one_node
-def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(place: Place, bucket: str) -> None:
+def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     """It accepts no key with an empty segment (`//`), nor with `.` or `..` as a segment."""
     keys = [*(f"folder/{name}" for name in ("a b", "a+b", "größe", "100%", "h#sh", "deep/er")), "folder z"]
     seen = library("obstore.objects", url=place.urls[0], bucket=bucket, keys=keys)
@@ -61,7 +63,9 @@ def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(p
 
 
 @on_three_nodes
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(place: Place, bucket: str) -> None:
+def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     keys = [f"race {number}" for number in range(SIZES.races)]
     with place.figure("obstore", "races", 0, len(keys)):
         winners = library("obstore.race", urls=place.urls, bucket=bucket, keys=keys, racers=SIZES.racers)
@@ -72,7 +76,7 @@ def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(p
 
 
 def test_no_change_is_lost_among_writers_that_put_back_what_they_read_if_it_is_still_so(
-    place: Place, bucket: str
+    place: ClusterUnderTest, bucket: str
 ) -> None:
     """If a node is killed, it is the one that the object prefers, and the writers use the other two. obstore retries by
     itself, so a write that it reports as refused may have taken effect at its own first attempt.

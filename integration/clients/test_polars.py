@@ -6,7 +6,7 @@ import pytest
 
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     bucket,  # noqa: F401
     library,
     on_one_node,
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.clients
 ROW_BYTES = 16
 
 
-def test_a_large_frame_is_written_in_parts_and_read_whole_and_by_a_filter(place: Place, bucket: str) -> None:
+def test_a_large_frame_is_written_in_parts_and_read_whole_and_by_a_filter(place: ClusterUnderTest, bucket: str) -> None:
     rows = SIZES.large_bytes // ROW_BYTES
     named, key = {"bucket": bucket, "rows": rows}, "one.parquet"
     with (
@@ -39,7 +39,7 @@ def test_a_large_frame_is_written_in_parts_and_read_whole_and_by_a_filter(place:
 
 
 @on_one_node
-def test_a_filter_reads_only_the_groups_of_rows_that_it_may_leave(place: Place, bucket: str) -> None:
+def test_a_filter_reads_only_the_groups_of_rows_that_it_may_leave(place: ClusterUnderTest, bucket: str) -> None:
     rows = 1_000_000
     named = {"bucket": bucket, "rows": rows}
     library("polars.write", url=place.urls[0], **named)
@@ -53,6 +53,8 @@ def test_a_filter_reads_only_the_groups_of_rows_that_it_may_leave(place: Place, 
 
 
 @on_one_node
-def test_a_frame_is_written_by_partitions_and_as_other_formats_and_read_back(place: Place, bucket: str) -> None:
+def test_a_frame_is_written_by_partitions_and_as_other_formats_and_read_back(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     seen = library("polars.partitions", url=place.urls[0], bucket=bucket, rows=20_000)
     assert seen == dict.fromkeys(seen, True)

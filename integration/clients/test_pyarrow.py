@@ -9,11 +9,11 @@ import pytest
 from integration.support import presets
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     bucket,  # noqa: F401
     installed,
-    large_there_and_back,
+    large_round_trip,
     library,
     on_one_node,
     place,  # noqa: F401
@@ -28,7 +28,7 @@ from integration.support.encrypting import encrypt_by_default, selected
 pytestmark = pytest.mark.clients
 
 
-def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("pyarrow", "tree up", total, len(planted)):
@@ -40,12 +40,12 @@ def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path
 
 
 def test_a_large_stream_goes_up_in_parts_comes_down_and_is_read_at_random(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
-    large_there_and_back("pyarrow", place, bucket, tmp_path)
+    large_round_trip("pyarrow", place, bucket, tmp_path)
 
 
-def test_a_partitioned_dataset_is_written_and_read_whole_and_by_filters(place: Place, bucket: str) -> None:
+def test_a_partitioned_dataset_is_written_and_read_whole_and_by_filters(place: ClusterUnderTest, bucket: str) -> None:
     """Each row has 24 bytes and a day; each file has a tenth of the rows."""
     rows = SIZES.large_bytes // 160
     keys = [f"set/day=2026-01-01/part-{number}.parquet" for number in range(9)]
@@ -58,7 +58,7 @@ def test_a_partitioned_dataset_is_written_and_read_whole_and_by_filters(place: P
 
 
 @on_one_node
-def test_it_is_a_file_system(place: Place, bucket: str) -> None:
+def test_it_is_a_file_system(place: ClusterUnderTest, bucket: str) -> None:
     seen = library("pyarrow.file_system", url=place.urls[0], bucket=bucket, other=f"{bucket}-other")
     deep = f"{bucket}/deep"
     directories = dict.fromkeys((deep, f"{deep}/er", f"{deep}/er/est"), "Directory")
@@ -67,7 +67,7 @@ def test_it_is_a_file_system(place: Place, bucket: str) -> None:
     assert (seen["left"], seen["moved"]) == ([deep], 4)
 
 
-def test_a_job_commits_as_with_hadoops_s3a_and_every_node_sees_each_step(place: Place, bucket: str) -> None:
+def test_a_job_commits_as_with_hadoops_s3a_and_every_node_sees_each_step(place: ClusterUnderTest, bucket: str) -> None:
     encrypt_by_default(place.client(), bucket)
     steps, part = library("pyarrow.commit_by_renames", urls=place.urls, bucket=bucket), "part-0.parquet"
     assert steps == [[], [f"_temporary/0/attempt_1/{part}"], [part], ["_SUCCESS", part]]

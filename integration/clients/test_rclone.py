@@ -16,7 +16,7 @@ import pytest
 
 from integration.support.clients import (
     SIZES,
-    Place,
+    ClusterUnderTest,
     alter,
     assert_same,
     bucket,  # noqa: F401
@@ -44,7 +44,7 @@ def rclone(url: str, *words: str, cwd: Path) -> str:
     return run(tool("rclone"), *words, env=rclone_environment(url), cwd=cwd)
 
 
-def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_is_synchronised_up_and_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     there = f"s3:{bucket}"
@@ -59,7 +59,7 @@ def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, tmp_path:
 
 
 @on_one_node
-def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_second_sync_does_only_what_has_changed(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", 60)
     [url], words = place.urls, ("sync", "--log-file", "log", "-v", "up", f"s3:{bucket}")
     rclone(url, *words, cwd=tmp_path)
@@ -74,7 +74,7 @@ def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, tmp
     place.holds(bucket, planted)
 
 
-def test_a_large_object_goes_up_in_parts_and_comes_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_large_object_goes_up_in_parts_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     """rclone sends and compares MD5s: those of parts as headers, that of the whole object as metadata."""
     large_bytes = SIZES.large_bytes
     md5, there = large_file(tmp_path / "up", large_bytes), f"s3:{bucket}/large one"
@@ -90,7 +90,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down(place: Place, bucket: st
 
 
 def test_reads_at_random_through_a_file_system_bring_the_bytes_that_are_there(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     """`rclone serve http` reads through the same layer as `rclone mount`, and needs no FUSE."""
     large_bytes = SIZES.large_bytes
@@ -115,7 +115,7 @@ def test_reads_at_random_through_a_file_system_bring_the_bytes_that_are_there(
 
 @on_one_node
 def test_an_object_is_copied_there_renamed_read_in_pieces_and_lent_by_a_url(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     [url], size, there = place.urls, 17 * 1024 * 1024, f"s3:{bucket}"
     md5 = large_file(tmp_path / "up", size)

@@ -12,7 +12,7 @@ import pytest
 from integration.support.clients import (
     KEY_ID,
     SIZES,
-    Place,
+    ClusterUnderTest,
     alter,
     assert_same,
     bucket,  # noqa: F401
@@ -57,7 +57,7 @@ def sent(output: str) -> int:
     return output.count("upload: ") + output.count("remote copy: ")
 
 
-def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, s3cmd: S3cmd, tmp_path: Path) -> None:
+def test_a_tree_is_synchronised_up_and_down(place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     there = f"s3://{bucket}/"
@@ -71,7 +71,9 @@ def test_a_tree_is_synchronised_up_and_down(place: Place, bucket: str, s3cmd: S3
 
 
 @on_one_node
-def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, s3cmd: S3cmd, tmp_path: Path) -> None:
+def test_a_second_sync_does_only_what_has_changed(
+    place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path
+) -> None:
     planted = plant(tmp_path / "up", 60)
     [url], there = place.urls, f"s3://{bucket}/"
     s3cmd(url, "sync", "up/", there)
@@ -84,7 +86,7 @@ def test_a_second_sync_does_only_what_has_changed(place: Place, bucket: str, s3c
 
 
 def test_a_large_object_goes_up_in_parts_and_comes_down(
-    place: Place, bucket: str, s3cmd: S3cmd, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path
 ) -> None:
     """s3cmd does not use S3's checksums; it sends MD5s, and compares those that it receives."""
     large_bytes = SIZES.large_bytes
@@ -99,7 +101,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down(
 
 @on_one_node
 def test_an_object_is_copied_moved_described_and_fetched_from_where_it_was_left(
-    place: Place, bucket: str, s3cmd: S3cmd, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path
 ) -> None:
     """Its `signurl` supports only Signature Version 2."""
     [url], size, there = place.urls, 9 * 1024 * 1024, f"s3://{bucket}"

@@ -9,11 +9,11 @@ import pytest
 from integration.support.clients import (
     MIB,
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     bucket,  # noqa: F401
     large_file,
-    large_there_and_back,
+    large_round_trip,
     library,
     on_one_node,
     on_three_nodes,
@@ -27,7 +27,7 @@ from integration.support.clients import (
 pytestmark = pytest.mark.clients
 
 
-def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("s3fs", "tree up", total, len(planted)):
@@ -39,13 +39,13 @@ def test_a_tree_goes_up_and_comes_down(place: Place, bucket: str, tmp_path: Path
 
 
 def test_a_large_file_is_written_in_parts_and_read_in_turn_and_at_random(
-    place: Place, bucket: str, tmp_path: Path
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
-    large_there_and_back("s3fs", place, bucket, tmp_path)
+    large_round_trip("s3fs", place, bucket, tmp_path)
 
 
 @on_one_node
-def test_it_is_a_file_system(place: Place, bucket: str, tmp_path: Path) -> None:
+def test_it_is_a_file_system(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_file(tmp_path / "up", 2 * MIB)
     seen = library("s3fs.files", url=place.urls[0], bucket=bucket, path=str(tmp_path / "up"))
     names = ["/2", "/deep/second", "/empty", "/e\u0301", "/first", "/moved", "/\u00e9"]
@@ -59,7 +59,9 @@ def test_it_is_a_file_system(place: Place, bucket: str, tmp_path: Path) -> None:
 
 
 @on_three_nodes
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(place: Place, bucket: str) -> None:
+def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     keys = [f"race {number}" for number in range(SIZES.races)]
     with place.figure("s3fs", "races", 0, len(keys)):
         winners = library("s3fs.race", urls=place.urls, bucket=bucket, keys=keys, racers=SIZES.racers)

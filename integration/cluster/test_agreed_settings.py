@@ -89,7 +89,7 @@ MAY_DIFFER = {
         log: followers follower_lag_s
     """,
     "a pace, a size or a timeout: a difference makes requests slow or fail, but not wrong": """
-        archive: lag_bytes_max lag_s_max ship_concurrency refused_again_s
+        archive: lag_bytes_max lag_s_max ship_concurrency quarantine_retry_s
         limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
         limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
         limits: drain_s request_s cache_bytes uploads_bytes_max downloads_bytes_max
@@ -194,7 +194,7 @@ class Reconfigured(Nodes):
     def await_serving(self) -> None:
         wait_until(lambda: all('"ok"' in self.health(node) for node in self.names))
 
-    def _answers(self, node: str) -> bool:
+    def _responds(self, node: str) -> bool:
         return bool(self.health(node))
 
 

@@ -19,7 +19,7 @@ import pytest
 from integration.support.clients import (
     MIB,
     SIZES,
-    Place,
+    ClusterUnderTest,
     assert_same,
     bucket,  # noqa: F401
     engine,
@@ -36,7 +36,7 @@ WRITERS = 4
 EACH = 8
 
 
-def nodes_agree(place: Place, bucket: str) -> set[str]:
+def nodes_agree(place: ClusterUnderTest, bucket: str) -> set[str]:
     """The keys of a bucket, checked to be the same at all live nodes."""
     first, *others = [listed(place.client(node), bucket) for node in place.living]
     for other in others:
@@ -54,7 +54,7 @@ def at_once(job: str, urls: list[str], each: list[dict[str, Any]], **arguments: 
         return [job.result() for job in jobs]
 
 
-def revived(place: Place) -> str:
+def revived(place: ClusterUnderTest) -> str:
     """Restart the killed node and return its URL; with one node, return that node's URL."""
     node = (place.dead or place.living)[0]
     place.revive()
@@ -69,7 +69,9 @@ def slatedb_commits(path: str) -> list[str]:
     return [f"{path}/{kind}" % number for kind in ("wal/%020d.sst", "manifest/%020d.manifest") for number in range(40)]
 
 
-def test_slatedb_finds_all_that_it_logged_compacted_and_left_when_it_collected(place: Place, bucket: str) -> None:
+def test_slatedb_finds_all_that_it_logged_compacted_and_left_when_it_collected(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     keys = 40 * SIZES.files
     size_bytes = keys * 200
     with (
@@ -86,7 +88,7 @@ def test_slatedb_finds_all_that_it_logged_compacted_and_left_when_it_collected(p
 
 
 @on_three_nodes
-def test_slatedb_uploads_a_large_table_in_parts(place: Place, bucket: str) -> None:
+def test_slatedb_uploads_a_large_table_in_parts(place: ClusterUnderTest, bucket: str) -> None:
     values, named = 14, {"bucket": bucket, "path": "large"}
     with (
         # Everything is logged first, so a quarter of the table has been uploaded when the node dies.
@@ -100,7 +102,7 @@ def test_slatedb_uploads_a_large_table_in_parts(place: Place, bucket: str) -> No
     assert engine("slatedb.read", url=revived(place), **named) == written
 
 
-def test_of_slatedb_writers_only_the_one_that_opened_last_can_write(place: Place, bucket: str) -> None:
+def test_of_slatedb_writers_only_the_one_that_opened_last_can_write(place: ClusterUnderTest, bucket: str) -> None:
     """The others are fenced, and none of their acknowledged writes is lost."""
     with place.midway(bucket, slatedb_commits("fenced"), 150_000) as url, place.figure("slatedb", "fence", 0, WRITERS):
         seen = engine(
@@ -114,7 +116,7 @@ def test_of_slatedb_writers_only_the_one_that_opened_last_can_write(place: Place
 # -- Icechunk: arrays with commits
 
 
-def test_icechunk_commits_that_race_are_all_there_or_refused(place: Place, bucket: str) -> None:
+def test_icechunk_commits_that_race_are_all_there_or_refused(place: ClusterUnderTest, bucket: str) -> None:
     turns = SIZES.races
     with (
         place.midway(bucket, ["arrays/refs/branch.main/ref.json"], 50_000 * turns) as url,
@@ -144,7 +146,7 @@ def test_icechunk_commits_that_race_are_all_there_or_refused(place: Place, bucke
 
 
 def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_no_version(
-    place: Place, bucket: str
+    place: ClusterUnderTest, bucket: str
 ) -> None:
     turns, count, uri = SIZES.races, 5000, f"s3://{bucket}/table"
     names = [f"{writer}.{turn}" for writer in range(2) for turn in range(turns)]
@@ -176,7 +178,7 @@ def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_n
 
 @pytest.mark.deep
 def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_what_they_index(
-    place: Place, bucket: str
+    place: ClusterUnderTest, bucket: str
 ) -> None:
     turns, count, uri, other = 5 * SIZES.races, 200, f"s3://{bucket}/rows", 10**6
     commits = 2 * turns
@@ -212,7 +214,9 @@ def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_wha
 
 
 @pytest.mark.deep
-def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(place: Place, bucket: str) -> None:
+def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(
+    place: ClusterUnderTest, bucket: str
+) -> None:
     """Its object names are random, so no node is preferred by most of them."""
     batches, batch, location = SIZES.races, 50_000, f"s3://{bucket}/lake/"
     with (
@@ -238,7 +242,7 @@ def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(p
 # -- Iceberg: tables of our own catalog
 
 
-def test_iceberg_appends_that_race_are_there_once_each(place: Place, bucket: str) -> None:
+def test_iceberg_appends_that_race_are_there_once_each(place: ClusterUnderTest, bucket: str) -> None:
     turns = SIZES.races
     with place.midway(bucket, ["sales/orders/metadata/0"], 30_000) as url, place.figure("iceberg", "append", 0, turns):
         written = engine("iceberg.append", urls=[url, *place.spared], bucket=bucket, writers=WRITERS, turns=turns)
@@ -251,7 +255,7 @@ def test_iceberg_appends_that_race_are_there_once_each(place: Place, bucket: str
 
 
 @on_one_node
-def test_an_iceberg_table_goes_through_all_its_states(place: Place, bucket: str) -> None:
+def test_an_iceberg_table_goes_through_all_its_states(place: ClusterUnderTest, bucket: str) -> None:
     seen = engine("iceberg.change", url=place.urls[0], bucket=bucket)
     assert seen == {
         "namespaces": [["a b", "ü"]],

@@ -12,7 +12,7 @@ from impl.server.command_line import main
 
 
 @dataclass(frozen=True)
-class Ended:
+class CommandResult:
     """A command's exit code, and what it printed."""
 
     code: int
@@ -25,7 +25,7 @@ class Ended:
         return json.loads(self.out)
 
 
-def amberio(port: int, *arguments: object, key: str = "AKIAROOT", secret: str | None = None) -> Ended:
+def amberio(port: int, *arguments: object, key: str = "AKIAROOT", secret: str | None = None) -> CommandResult:
     """Run a command with a key; the default secret is that of `presets.account_key`."""
     environment = {
         "AMBERIO_ENDPOINT": f"http://127.0.0.1:{port}",
@@ -39,4 +39,4 @@ def amberio(port: int, *arguments: object, key: str = "AKIAROOT", secret: str | 
             code = main([str(argument) for argument in arguments])
     finally:
         os.umask(umask)
-    return Ended(code, out.getvalue(), err.getvalue())
+    return CommandResult(code, out.getvalue(), err.getvalue())

@@ -16,9 +16,9 @@ from integration.support.packages import ROOT, need
 
 WAIT_MS = 60_000
 PLAIN_HOST = "storage.test"
-"""Leads to this machine, but is no secure context, as 127.0.0.1 is."""
+"""Leads to this machine, but unlike 127.0.0.1 is not a secure context."""
 OVERFLOWS = "[...document.querySelectorAll('body, .card, dialog')].some(box => box.scrollWidth > box.clientWidth)"
-LOOKS = {"phone": (390, 800, "light"), "dark": (1360, 860, "dark"), "desktop": (1360, 860, "light")}
+VIEWPORTS = {"phone": (390, 800, "light"), "dark": (1360, 860, "dark"), "desktop": (1360, 860, "light")}
 
 
 @contextmanager
@@ -89,13 +89,13 @@ class Console:
         from axe_playwright_python.sync_playwright import Axe
 
         self.page.evaluate(Axe().axe_script)
-        for look, (width, height, scheme) in LOOKS.items():
+        for viewport, (width, height, scheme) in VIEWPORTS.items():
             self.page.set_viewport_size({"width": width, "height": height})
             self.page.emulate_media(color_scheme=scheme)
             if directory := os.environ.get("CONSOLE_SCREENSHOTS"):
-                self.page.screenshot(path=Path(directory, f"{name}-{look}.png"), caret="initial")
+                self.page.screenshot(path=Path(directory, f"{name}-{viewport}.png"), caret="initial")
             if self.page.evaluate(OVERFLOWS):
-                self.errors.append(f"{name}, {look}: too wide")
-            if look != "desktop":
+                self.errors.append(f"{name}, {viewport}: too wide")
+            if viewport != "desktop":
                 found = self.page.evaluate("axe.run({preload: false}).then(result => result.violations)")
-                self.errors += [f"{name}, {look}: {each['id']} {each['nodes'][0]['html']}" for each in found]
+                self.errors += [f"{name}, {viewport}: {each['id']} {each['nodes'][0]['html']}" for each in found]

@@ -1,8 +1,8 @@
 """The common S3 clients, run as people run them, and what the tests of all of them share.
 
 `ci/clients/install` installs the clients, and each test file does one client's job. Shared here are the cluster that
-the job runs on (`Place`: one node, or three of which one is killed midway), the size of the job (`SIZES`), trees of
-files, and a check of a bucket's real contents with another client.
+the job runs on (`ClusterUnderTest`: one node, or three of which one is killed midway), the size of the job (`SIZES`),
+trees of files, and a check of a bucket's real contents with another client.
 
 CLIENT_JOBS=full makes the jobs as large as real ones (`make clients`); otherwise they are small enough for every run of
 the suite.
@@ -70,7 +70,7 @@ SIZES = {"compact": COMPACT, "full": FULL}[os.environ.get("CLIENT_JOBS", "compac
 
 
 @dataclass
-class Place:
+class ClusterUnderTest:
     """A cluster, and whether one of its nodes is killed in the middle of each job."""
 
     nodes: Nodes
@@ -157,22 +157,22 @@ class Place:
         print(f"\n{client:9} {self!s:20} {what:34} {objects:5} x {size_bytes:13,} B {took_s:8.2f} s {rate:8.1f} MiB/s")
 
 
-PLACES = {"one": (1, False), "three-one-killed": (3, True)}
+CLUSTERS = {"one": (1, False), "three-one-killed": (3, True)}
 on_one_node = pytest.mark.parametrize("started", ["one"], indirect=True)
 on_three_nodes = pytest.mark.parametrize("started", ["three-one-killed"], indirect=True)
 
 
-@pytest.fixture(scope="module", params=PLACES)
-def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
-    count, kills = PLACES[request.param]
+@pytest.fixture(scope="module", params=CLUSTERS)
+def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterUnderTest]:
+    count, kills = CLUSTERS[request.param]
     root = tmp_path_factory.mktemp(request.param)
     with running(Nodes(root, count, preset=presets.S3)) as nodes:
-        yield Place(nodes, kills)
+        yield ClusterUnderTest(nodes, kills)
     subprocess.run(["rm", "-rf", str(root / "disks")], check=True)  # pytest keeps the files of three runs
 
 
 @pytest.fixture
-def place(started: Place) -> Iterator[Place]:
+def place(started: ClusterUnderTest) -> Iterator[ClusterUnderTest]:
     """All nodes are alive when a test begins, and after it."""
     started.revive()
     yield started
@@ -180,7 +180,7 @@ def place(started: Place) -> Iterator[Place]:
 
 
 @pytest.fixture
-def bucket(place: Place, request: pytest.FixtureRequest) -> str:
+def bucket(place: ClusterUnderTest, request: pytest.FixtureRequest) -> str:
     name = f"b-{hashlib.md5(request.node.name.encode()).hexdigest()[:12]}"
     place.client().create_bucket(Bucket=name)
     return name
@@ -372,16 +372,16 @@ def keys_of(**more: str) -> dict[str, str]:
     }
 
 
-def large_there_and_back(client: str, place: Place, bucket: str, room: Path) -> None:
+def large_round_trip(client: str, place: ClusterUnderTest, bucket: str, directory: Path) -> None:
     """Upload a large object in parts, download it, and read it at random, with the client's jobs of these names."""
     large_bytes, key = SIZES.large_bytes, "large one"
-    md5, named = large_file(room / "up", large_bytes), {"bucket": bucket, "key": key}
+    md5, named = large_file(directory / "up", large_bytes), {"bucket": bucket, "key": key}
     with place.midway(bucket, [key], large_bytes // 2) as url, place.figure(client, "large up", large_bytes):
-        library(f"{client}.large_up", url=url, path=str(room / "up"), **named)
+        library(f"{client}.large_up", url=url, path=str(directory / "up"), **named)
     place.holds(bucket, {key: md5})
     with place.midway(bucket, [key], large_bytes // 2) as url, place.figure(client, "large down", large_bytes):
-        library(f"{client}.large_down", url=url, path=str(room / "down"), **named)
-    assert md5_of(room / "down") == md5
+        library(f"{client}.large_down", url=url, path=str(directory / "down"), **named)
+    assert md5_of(directory / "down") == md5
     pieces = spans(large_bytes, SIZES.reads)
     total = sum(length for _, length in pieces)
     with (
@@ -389,7 +389,7 @@ def large_there_and_back(client: str, place: Place, bucket: str, room: Path) -> 
         place.figure(client, "reads at random", total, len(pieces)),
     ):
         found = library(f"{client}.reads", url=url, spans=pieces, **named)
-    assert found == md5s_of(room / "up", pieces)
+    assert found == md5s_of(directory / "up", pieces)
 
 
 def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:

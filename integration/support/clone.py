@@ -6,6 +6,15 @@ from pathlib import Path
 
 from integration.support.packages import ROOT
 
+OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
+DOCUMENTS = sorted(
+    file
+    for place in ROOT.iterdir()
+    if place.name not in OF_OTHERS
+    for file in (place.rglob("*.md") if place.is_dir() else (place,))
+    if file.suffix == ".md"
+)
+
 
 class Clone:
     """Makes a directory look like the top directory of a clone after `make setup`."""
@@ -20,13 +29,3 @@ class Clone:
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
         """Run a command line."""
         return subprocess.run(command, shell=True, cwd=self.place, capture_output=True, text=True, check=False)
-
-
-OF_OTHERS = {".venv", ".venv-clients", ".pytest_cache", "build", "runs"}
-DOCUMENTS = sorted(
-    file
-    for place in ROOT.iterdir()
-    if place.name not in OF_OTHERS
-    for file in (place.rglob("*.md") if place.is_dir() else (place,))
-    if file.suffix == ".md"
-)

@@ -25,7 +25,7 @@ import botocore.config
 from botocore.credentials import Credentials
 
 from impl.model import slot_of
-from integration.support.amberio_command import Ended, amberio
+from integration.support.amberio_command import CommandResult, amberio
 from integration.support.presets import ACCOUNTS, NATIVE, Preset, Sections, merged, token
 from tracegen.backends.spawning import free_ports
 
@@ -43,7 +43,7 @@ BLOBS = "/_/api/v1/blobs"
 
 @dataclass(frozen=True)
 class Reply:
-    """An HTTP answer; header names are lower-case."""
+    """An HTTP response; header names are lower-case."""
 
     status: int
     headers: dict[str, str]
@@ -171,7 +171,7 @@ class Nodes:
                     [*command, *self.options], stdout=log, stderr=log, env={**os.environ, **self.environment}
                 )
         for node in started:
-            self._wait_until(node, lambda node=node: self._answers(node), "does not answer")
+            self._wait_until(node, lambda node=node: self._responds(node), "does not answer")
         for node in started if self.waits_for_peers else ():
             self._wait_until(node, lambda node=node: self._reaches_others(node), "does not reach the others")
 
@@ -289,7 +289,7 @@ class Nodes:
         proof = {"Authorization": f"Bearer {token(f'AKIA{name.upper()}')}"} if name in ACCOUNTS else {}
         return self.ask("n1", method, target, body, {**proof, **(headers or {})})
 
-    def amberio(self, *arguments: object, at: str = "n1", **key: str) -> Ended:
+    def amberio(self, *arguments: object, at: str = "n1", **key: str) -> CommandResult:
         """Run a command, by default with the root key."""
         return amberio(self.ports[at], *arguments, **key)
 
@@ -362,7 +362,7 @@ class Nodes:
         is_closed = "monitoring" in self.preset.sections
         return self.request(f"GET {target}", at=node) if is_closed else self.ask(node, "GET", target)
 
-    def _answers(self, node: str) -> bool:
+    def _responds(self, node: str) -> bool:
         try:
             health = self.ask(node, "GET", HEALTH, timeout_s=2)
         except OSError:

@@ -28,11 +28,11 @@ def content(size_bytes: int) -> bytes:
     return random.Random(size_bytes).randbytes(size_bytes)
 
 
-def mode_of(answer: dict[str, Any]) -> str:
+def mode_of(response: dict[str, Any]) -> str:
     """The kind of encryption that an answer reports."""
-    if "SSECustomerKeyMD5" in answer:
+    if "SSECustomerKeyMD5" in response:
         return "sse-c"
-    return {None: "plain", "AES256": "sse-s3", "aws:kms": "sse-kms"}[answer.get("ServerSideEncryption")]
+    return {None: "plain", "AES256": "sse-s3", "aws:kms": "sse-kms"}[response.get("ServerSideEncryption")]
 
 
 def upload(s3: Any, at: dict[str, str], mode: str, parts: dict[int, bytes]) -> Any:

@@ -12,6 +12,8 @@ import urllib3
 
 from integration.support.cluster import HEALTH, Nodes, blob
 
+BODY = b"x" * 2000
+
 
 @contextmanager
 def under_load(nodes: Nodes, at: Sequence[str], think_s: float = 0.1) -> Iterator[list[float]]:
@@ -35,9 +37,6 @@ def under_load(nodes: Nodes, at: Sequence[str], think_s: float = 0.1) -> Iterato
         finally:
             is_over.set()
         working.result()
-
-
-BODY = b"x" * 2000
 
 
 class LoadBalancer:

@@ -61,15 +61,15 @@ class Logged(Nodes):
                 server.kill()
 
     def write_run(self) -> None:
-        """Make the nodes' directory a run that `checker verify` can judge by its `log.ndjson`."""
+        """Make the nodes' directory a run that `checker verify` can check by its `log.ndjson`."""
         (self.root / "run.json").write_text(
             json.dumps({"manifest": "spec/logtiering/manifest.toml", "traces_only": True})
         )
 
 
-def seq_of(answer: Any) -> int:
+def seq_of(response: Any) -> int:
     """The sequence number in an answer to boto3."""
-    return int(answer["ResponseMetadata"]["HTTPHeaders"]["x-amberio-seq"])
+    return int(response["ResponseMetadata"]["HTTPHeaders"]["x-amberio-seq"])
 
 
 def contents(client: Any, bucket: str = "logged") -> dict[str, bytes]:

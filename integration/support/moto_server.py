@@ -14,7 +14,7 @@ from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoReque
 from werkzeug.serving import make_server
 
 Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid"]
-"""What happens to a request: 503 SlowDown; 500; carried out, but the connection cut; 403; the connection cut before
+"""What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
 anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as S3 may answer when it completes an
 upload."""
 
@@ -65,12 +65,12 @@ class Moto:
         try:
             if self.hold_s:
                 time.sleep(self.hold_s)
-            return self._answer(environ, start_response)
+            return self._respond(environ, start_response)
         finally:
             with self._lock:
                 self._now -= 1
 
-    def _answer(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+    def _respond(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         fault = self.trouble(environ)
         if fault in RESPONSES:
             status, code = RESPONSES[fault]

@@ -16,7 +16,7 @@ ORDERS = (None, 1, 2, 3, 4)
 
 @pytest.fixture(scope="module")
 def run_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    run_dir = tmp_path_factory.mktemp("honest")
+    run_dir = tmp_path_factory.mktemp("valid")
     generate(run_dir, 3000, paths=12)
     return run_dir
 

@@ -14,7 +14,7 @@ def test_only_this_machine_reaches_its_loopback_addresses(host: str, expected: b
     assert is_loopback(host) is expected
 
 
-def test_a_node_that_strangers_reach_names_the_addresses_and_the_sections_that_open_it() -> None:
+def test_a_node_that_outsiders_reach_names_the_addresses_and_the_sections_that_open_it() -> None:
     is_exposed, text = anonymous_access(
         ["native", "s3"], [("127.0.0.1", "127.0.0.1:8080"), ("0.0.0.0", "0.0.0.0:8443")]
     )

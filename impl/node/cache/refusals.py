@@ -1,8 +1,8 @@
 """Sets aside heads that the archive refuses while it takes others, so that they do not block the queue.
 
 Heads that are set aside do not count as lag: a write that can never be shipped must not stop all others. They stay on
-the disks of their replicas and are retried every `archive.refused_again_s`. The next write to such a path is shipped as
-usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
+the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
+as usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
 
 An error does not always show whether one object or the whole archive is at fault (`impl/archive/failures.py`). A probe
 does: a write with a condition that never holds. Only an archive that takes writes refuses it because of its condition.

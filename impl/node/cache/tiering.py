@@ -114,7 +114,7 @@ class Tiering(Job):
         self.tasks = (
             BackgroundTask("shipping", write_back.ship_due, write_back.until_more, waits_first=False),
             BackgroundTask("reaching the archive", reach.look, every(clock, PROBE_EVERY_S), waits_first=False),
-            BackgroundTask("refused", refusals.retry_due, every(clock, settings.refused_again_s), waits_first=True),
+            BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
             BackgroundTask(
                 "finalizing", write_back.finalize_due, every(clock, write_back.finalize_every_s), waits_first=True
             ),

@@ -98,9 +98,8 @@ class Scrubber(Job):
         except (ChecksumMismatch, InternalError):  # corrupt, or on a sector that cannot be read
             self.total.corrupt += 1
             await self._mend_part(slot, digest)
-            await self._clock.sleep(
-                self._advanced.part_bytes / self._bytes_per_s
-            )  # a disk that fails must not flood other nodes
+            # a disk that fails must not flood other nodes
+            await self._clock.sleep(self._advanced.part_bytes / self._bytes_per_s)
             return
         if size_bytes is not None:
             self.total.parts += 1

@@ -3,7 +3,7 @@
 from typing import Any
 
 from databend import SessionContext
-from job import KEY_ID, SECRET, answer
+from job import KEY_ID, SECRET, respond
 
 BATCH_ROWS = 50_000
 
@@ -62,4 +62,4 @@ def attach(url: str, location: str) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

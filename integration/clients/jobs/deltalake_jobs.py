@@ -5,7 +5,7 @@ from typing import Any
 import pyarrow as pa
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from deltalake.exceptions import CommitFailedError
-from job import KEY_ID, SECRET, answer
+from job import KEY_ID, SECRET, respond
 
 TRIES_MAX = 50
 
@@ -56,8 +56,8 @@ def _rows(table: DeltaTable, query: str) -> list[dict[str, Any]]:
     Not with `to_pyarrow_table`: PyArrow reads in threads that call back into Python, and occasionally abort the process
     when it exits.
     """
-    answered = QueryBuilder().register("t", table).execute(query).read_all()
-    return list(pa.table(answered).to_pylist())
+    rows = QueryBuilder().register("t", table).execute(query).read_all()
+    return list(pa.table(rows).to_pylist())
 
 
 def _counts(table: DeltaTable) -> dict[str, int]:
@@ -99,4 +99,4 @@ def alter(url: str, uri: str) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

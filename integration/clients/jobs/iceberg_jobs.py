@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pyarrow as pa
-from job import KEY_ID, SECRET, answer
+from job import KEY_ID, SECRET, respond
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, NamespaceNotEmptyError
 from pyiceberg.types import LongType
@@ -95,4 +95,4 @@ def change(url: str, bucket: str) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer({"append": append, "read": read, "change": change})
+    respond({"append": append, "read": read, "change": change})

@@ -11,7 +11,7 @@ from typing import Any
 import icechunk
 import numpy as np
 import zarr
-from job import KEY_ID, SECRET, answer, md5
+from job import KEY_ID, SECRET, md5, respond
 
 BRANCH = "main"
 CHUNK = 1000
@@ -51,7 +51,7 @@ def commit(urls: list[str], bucket: str, prefix: str, writers: int, turns: int) 
     shape = (writers * turns * CHUNK,)
     zarr.create_array(session.store, shape=shape, chunks=(CHUNK,), dtype="i8", fill_value=-1)
     session.commit("made")
-    at_once = threading.Barrier(writers, timeout=WAIT_S)
+    barrier = threading.Barrier(writers, timeout=WAIT_S)
 
     def write(number: int) -> int:
         conflicts = 0
@@ -59,7 +59,7 @@ def commit(urls: list[str], bucket: str, prefix: str, writers: int, turns: int) 
             session = repositories[number].writable_session(BRANCH)
             place = (number * turns + turn) * CHUNK
             zarr.open_array(session.store, mode="r+")[place : place + CHUNK] = numbers(number, turn)
-            at_once.wait()
+            barrier.wait()
             for _ in range(10 * writers):
                 try:
                     session.commit(f"writer {number} turn {turn}")
@@ -69,7 +69,7 @@ def commit(urls: list[str], bucket: str, prefix: str, writers: int, turns: int) 
                     session.rebase(icechunk.ConflictDetector())
             else:
                 raise AssertionError(f"writer {number} was always forestalled")
-            at_once.wait()
+            barrier.wait()
         return conflicts
 
     with ThreadPoolExecutor(writers) as threads:
@@ -84,10 +84,10 @@ def _quarrel(repositories: list[icechunk.Repository]) -> list[str]:
     sessions = [repository.writable_session(BRANCH) for repository in repositories[:2]]
     for session in sessions:
         zarr.open_array(session.store, mode="r+")[:CHUNK] = numbers(0, 0)
-    at_once = threading.Barrier(len(sessions), timeout=WAIT_S)
+    barrier = threading.Barrier(len(sessions), timeout=WAIT_S)
 
     def write(session: icechunk.Session) -> str:
-        at_once.wait()
+        barrier.wait()
         try:
             session.commit("quarrel")
         except icechunk.ConflictError:
@@ -132,4 +132,4 @@ def tidy(url: str, bucket: str, prefix: str) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

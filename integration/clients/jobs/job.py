@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 KEY_ID, SECRET = "AKIAALICE", "alice-secret-0123456789"
 
 
-def answer(functions: Mapping[str, Any]) -> None:
+def respond(functions: Mapping[str, Any]) -> None:
     """Run the function that the command line names, and print its result."""
     _, name, arguments = sys.argv
     print(json.dumps(functions[name](**json.loads(arguments))))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
-from job import answer
+from job import respond
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.exceptions import CommitStateUnknownException, ServiceUnavailableError
 from pyiceberg.transforms import BucketTransform
@@ -199,4 +199,4 @@ def receive(profile: dict[str, Any], names: list[str]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer({job.__name__: job for job in (fill, evolve, duck, read, race, time_commits, receive)})
+    respond({job.__name__: job for job in (fill, evolve, duck, read, race, time_commits, receive)})

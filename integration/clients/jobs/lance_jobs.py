@@ -5,7 +5,7 @@ from typing import Any
 import lance
 import numpy as np
 import pyarrow as pa
-from job import KEY_ID, SECRET, answer
+from job import KEY_ID, SECRET, respond
 
 DIMENSIONS = 16
 
@@ -102,4 +102,4 @@ def alter(url: str, uri: str, sought: list[int]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from job import KEY_ID, MIB, SECRET, answer, files, md5
+from job import KEY_ID, MIB, SECRET, files, md5, respond
 from minio import Minio
 from minio.commonconfig import ComposeSource, CopySource
 from minio.deleteobjects import DeleteObject
@@ -89,4 +89,4 @@ def objects(url: str, bucket: str, path: str, keys: list[str]) -> dict[str, Any]
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import obstore
-from job import KEY_ID, MIB, SECRET, answer, files, md5, pieces
+from job import KEY_ID, MIB, SECRET, files, md5, pieces, respond
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import S3Store
 
@@ -100,8 +100,8 @@ def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str
     """Let writers race through all nodes to create each key if it is absent; return the winners for each key."""
     clients = [client(url, bucket) for url in urls]
 
-    def make(key: str, number: int, at_once: threading.Barrier) -> bool:
-        at_once.wait()
+    def make(key: str, number: int, barrier: threading.Barrier) -> bool:
+        barrier.wait()
         try:
             obstore.put(clients[number % len(clients)], key, b"%d" % number, mode="create")
         except AlreadyExistsError:
@@ -111,8 +111,8 @@ def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str
     with ThreadPoolExecutor(racers) as threads:
         found = {}
         for key in keys:
-            at_once = threading.Barrier(racers)
-            made = [threads.submit(make, key, number, at_once) for number in range(racers)]
+            barrier = threading.Barrier(racers)
+            made = [threads.submit(make, key, number, barrier) for number in range(racers)]
             found[key] = [number for number, future in enumerate(made) if future.result()]
     return found
 
@@ -150,4 +150,4 @@ def append(urls: list[str], bucket: str, key: str, writers: int, each: int) -> d
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

@@ -3,7 +3,7 @@
 from typing import Any
 
 import polars as pl
-from job import KEY_ID, SECRET, answer
+from job import KEY_ID, SECRET, respond
 
 DAYS = 5
 
@@ -67,4 +67,4 @@ def partitions(url: str, bucket: str, rows: int) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

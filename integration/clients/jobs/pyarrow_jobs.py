@@ -8,7 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.dataset as ds
 import pyarrow.parquet as pq
-from job import KEY_ID, SECRET, answer, files, md5, pieces
+from job import KEY_ID, SECRET, files, md5, pieces, respond
 from pyarrow import fs
 
 DAYS = ("2026-01-01", "2026 01 02", "größe+3")
@@ -152,4 +152,4 @@ def commit_by_renames(urls: list[str], bucket: str) -> list[list[str]]:
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

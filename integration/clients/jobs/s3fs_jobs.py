@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import s3fs
-from job import KEY_ID, MIB, SECRET, answer, md5, pieces
+from job import KEY_ID, MIB, SECRET, md5, pieces, respond
 
 
 def client(url: str) -> s3fs.S3FileSystem:
@@ -87,8 +87,8 @@ def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str
     """Let writers race through all nodes to create each key if it is absent; return the winners for each key."""
     clients = [client(url) for url in urls]
 
-    def make(key: str, number: int, at_once: threading.Barrier) -> bool:
-        at_once.wait()
+    def make(key: str, number: int, barrier: threading.Barrier) -> bool:
+        barrier.wait()
         try:
             clients[number % len(clients)].pipe_file(f"{bucket}/{key}", b"%d" % number, mode="create")
         except FileExistsError:
@@ -98,11 +98,11 @@ def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str
     with ThreadPoolExecutor(racers) as threads:
         found = {}
         for key in keys:
-            at_once = threading.Barrier(racers)
-            made = [threads.submit(make, key, number, at_once) for number in range(racers)]
+            barrier = threading.Barrier(racers)
+            made = [threads.submit(make, key, number, barrier) for number in range(racers)]
             found[key] = [number for number, future in enumerate(made) if future.result()]
     return found
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

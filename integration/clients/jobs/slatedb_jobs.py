@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Awaitable
 from typing import Any
 
-from job import KEY_ID, MIB, SECRET, answer
+from job import KEY_ID, MIB, SECRET, respond
 from slatedb.uniffi import (
     AdminBuilder,
     Db,
@@ -223,4 +223,4 @@ def fence(urls: list[str], bucket: str, path: str, writers: int, each: int) -> d
 
 
 if __name__ == "__main__":
-    answer(globals())
+    respond(globals())

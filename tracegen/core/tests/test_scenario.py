@@ -191,7 +191,7 @@ def test_the_longest_matching_rule_decides_and_nodes_are_configured_with_all_rul
         "rules": [{"prefix": "x/k", "mode": "none"}, {"prefix": "x/k00", "mode": "write_through"}],
         "evict_above_bytes": 9,
         "request_lifetime_s": 5.0,
-        "refused_again_s": 2.0,
+        "quarantine_retry_s": 2.0,
         "takeover_s": 1.5,
     }
 

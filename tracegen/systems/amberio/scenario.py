@@ -88,7 +88,7 @@ class ArchiveShape:
             config["lag_bytes_max"] = self.lag_bytes_max
         if self.evict_above_bytes:
             config["evict_above_bytes"] = self.evict_above_bytes
-        times = {"request_lifetime_s": self.request_lifetime_s, "refused_again_s": REFUSED_AGAIN_S}
+        times = {"request_lifetime_s": self.request_lifetime_s, "quarantine_retry_s": REFUSED_AGAIN_S}
         return config | times | dict(self.settings)
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
@@ -193,7 +193,7 @@ class ClusterShape:
     - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
     - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
       them; 0: they are kept.
-    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
+    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.

@@ -271,7 +271,7 @@ INCIDENTS: Final = {
         stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
     ),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
-    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"refused_again_s": 3600})),
+    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"quarantine_retry_s": 3600})),
     "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
     "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
