@@ -19,7 +19,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.search.guidance import Guide
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 from tracegen.systems.amberio.watch.reached import Reached
 

@@ -13,7 +13,7 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate

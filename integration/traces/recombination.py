@@ -22,7 +22,7 @@ from checker.trace.order import linear_extension
 from impl.model import slot_of
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 
 ROOT: Final = Path(__file__).parents[2]
 SCENARIO: Final = str(Path(__file__).parent / "corpus.toml")

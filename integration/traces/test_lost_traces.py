@@ -17,7 +17,7 @@ from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.gate

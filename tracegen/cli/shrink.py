@@ -59,7 +59,7 @@ def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
         f"{shrunk.operations_before:,} operations and {shrunk.faults_before} faults shrank to {len(small.operations)} "
         f"and {len(small.faults)}, on {small.cluster.nodes} nodes ({shrunk.runs} runs, {shrunk.seconds:.1f} s): {file}",
         "",
-        *shrunk.story,
+        *shrunk.timeline,
         *findings(shrunk.verdict),
     ]
 

@@ -27,7 +27,7 @@ Signature = tuple[str, str]
 
 CHEAP_OPERATIONS: Final = 60
 SEEDS_MAX: Final = 8
-SEEDS_OF_DEAR: Final = 2
+SEEDS_IF_COSTLY: Final = 2
 _DETAILS: Final = re.compile(r"\bn\d+\b|\d+|'[^']*'|\"[^\"]*\"")
 
 
@@ -95,7 +95,7 @@ class Attempts:
         used = run_paths or RunPaths(self.root / "run")
         shutil.rmtree(used.root, ignore_errors=True)
         self.runs += 1
-        from tracegen.systems.amberio.sim.session import (
+        from tracegen.systems.amberio.simulator import (
             simulate,  # brings the server's code, which the command line needs not
         )
 
@@ -114,7 +114,7 @@ class Attempts:
         if not scenario.operations or not _can_be_written(scenario.operations):
             return None
         are_few = len(scenario.operations) <= CHEAP_OPERATIONS
-        seeds = self._seeds if are_few else self._seeds[:SEEDS_OF_DEAR]
+        seeds = self._seeds if are_few else self._seeds[:SEEDS_IF_COSTLY]
         for seed in sorted(seeds, key=lambda seed: seed != scenario.seed):
             if self.is_over:
                 return None

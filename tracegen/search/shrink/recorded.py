@@ -26,7 +26,7 @@ from tracegen.systems.amberio.workload.alive import CLIENTS
 from tracegen.systems.amberio.workload.existing import BEFORE
 from tracegen.systems.amberio.workload.first import FIRST
 
-LAST_LOOK: Final = "final-"
+FINAL_CLIENT: Final = "final-"
 T = TypeVar("T")
 
 
@@ -113,8 +113,8 @@ def _client(operation: ObjectOperation) -> str:
     if operation.client in (FIRST, BEFORE):
         return ""  # every run has these writes before its load
     if operation.client.startswith(CLIENTS):
-        return operation.client.removeprefix(LAST_LOOK)
-    return "" if operation.client.startswith(LAST_LOOK) else operation.client
+        return operation.client.removeprefix(FINAL_CLIENT)
+    return "" if operation.client.startswith(FINAL_CLIENT) else operation.client
 
 
 def _replays(operation: ObjectOperation) -> int:

@@ -24,7 +24,7 @@ from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run, check_traces
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 

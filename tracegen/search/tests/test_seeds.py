@@ -17,7 +17,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.runner.checking import Checked
 from tracegen.search import tally
 from tracegen.search.seeds import SeedSearch, run_case
-from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio import simulator
 from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of
 
@@ -77,7 +77,7 @@ def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: 
     def stuck(*_: object, **__: object) -> None:
         raise HarnessError("clients still wait 60 s after the load's end")
 
-    monkeypatch.setattr(session, "simulate", stuck)
+    monkeypatch.setattr(simulator, "simulate", stuck)
     code, text, _ = invoke("--seeds", "1", "--jobs", "1", "--runs", str(tmp_path))
     assert code == 1
     assert "cluster-1 FAILS (run)" in text and "clients still wait" in text
@@ -123,7 +123,7 @@ def test_what_breaks_the_harness_is_an_outcome_and_no_end_of_the_swarm(
     def fail(*_: object, **__: object) -> None:
         raise ZeroDivisionError("a bug of ours")
 
-    monkeypatch.setattr(session, "simulate", fail)
+    monkeypatch.setattr(simulator, "simulate", fail)
     outcome = run_case(Case(1), tmp_path)
     assert outcome.is_crash and "a bug of ours" in outcome.found[0]
     code, text, _ = invoke("--seeds", "1..2", "--jobs", "1", "--runs", str(tmp_path))

@@ -26,7 +26,7 @@ from tracegen.systems.amberio.scenario import (
     ModeRule,
     SizeRange,
 )
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run
 
 pytestmark = pytest.mark.deep

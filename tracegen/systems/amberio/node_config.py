@@ -14,6 +14,7 @@ from tracegen.systems.amberio.scenario import ClusterShape
 DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
 REQUEST_S: Final = 3.0
 KEYS_FILE: Final = "keys.yaml"
+GUEST_KEY: Final = {"access_key_id": "guest", "secret": "the-key-of-a-second-account"}
 KEY: Final = {"access_key_id": "harness", "secret": "no-secret-as-these-nodes-are-open"}
 OPERATOR_TOKEN: Final = "no-secret-as-these-nodes-are-open-too"
 OPERATOR: Final = {"access_key_id": "operator", "secret": KEY["secret"], "token": OPERATOR_TOKEN, "root": True}

@@ -161,7 +161,7 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
 SCENARIOS: Final = package_directory("tracegen") / "scenarios"
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
-DRILLS: Final = (
+FEATURES: Final = (
     *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
     *("archive_operator", "logged_buckets", "repairs"),
 )
@@ -196,8 +196,8 @@ class ClusterShape:
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
-    - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
-      The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
+    - `feature`: one of FEATURES, whose workload (`features/`) runs beside a load of S3 clients. "failure_detector"
+      instead ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
     - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
       are no members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
@@ -216,7 +216,7 @@ class ClusterShape:
     slots: int = 0
     limits: str = "usual"
     racks: int = 0
-    drill: str = "none"
+    feature: str = "none"
     apis: str = "one"
     spares: int = 0
     changes: str = "none"
@@ -345,10 +345,10 @@ class AmberioScenario(Scenario):
         unsupported = {
             "gRPC": shape.apis == "mixed" and not is_real,
             "access keys": shape.apis == "iam" and backend == "docker",
-            "the Iceberg catalog": shape.drill == "catalog" and backend == "docker",  # the image has no extras
+            "the Iceberg catalog": shape.feature == "catalog" and backend == "docker",  # the image has no extras
             "small limits": shape.limits == "small" and is_real,
             "a later code": shape.later_code != "same" and is_real,
-            "a feature's workload": shape.drill not in ("none", "catalog") and is_real,
+            "a feature's workload": shape.feature not in ("none", "catalog") and is_real,
             "steps that inspect nodes": is_real and any(step in shape.changes for step in _INSPECTING_STEPS),
         }
         yield from (what for what, is_used in unsupported.items() if is_used)
@@ -426,10 +426,10 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
         reader.error("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
-    if cluster.drill in DRILLS[1:] and workload.api != "s3":
-        reader.error("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
-    if cluster.drill.startswith("archive") and archive.kind != "s3":
-        reader.error("cluster.drill", f"is {cluster.drill!r}", 'it needs [archive] kind = "s3"')
+    if cluster.feature in FEATURES[1:] and workload.api != "s3":
+        reader.error("cluster.feature", f"is {cluster.feature!r}", 'it needs workload.api = "s3"')
+    if cluster.feature.startswith("archive") and archive.kind != "s3":
+        reader.error("cluster.feature", f"is {cluster.feature!r}", 'it needs [archive] kind = "s3"')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.error("archive.holds", f"is {archive.holds}", wrong)
     return scenario
@@ -464,7 +464,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
         slots=reader.integer("slots", 0, 0, SLOTS_MAX),
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
-        drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
+        feature=reader.choice("feature", "none", ("none", *FEATURES) if nodes >= 3 else ("none",)),
         spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
         changes=reader.text("changes", "none"),
         engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),

@@ -50,10 +50,6 @@ class Inspected(Protocol):
     """A simulated cluster, whose nodes the harness can look into."""
 
     @property
-    def feature(self) -> Workload | None:
-        """The workload of the feature that its nodes are wired for."""
-
-    @property
     def operators(self) -> Operators: ...
 
     def under_way(self) -> list[str]:
@@ -82,10 +78,9 @@ def workloads_of(
     convergence = Convergence(*common, inspected.flush_traces if inspected else lambda: None)
     operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
     workloads = (
-        inspected.feature if inspected else None,
         SelfRepair(inspected, convergence) if inspected and must_live else None,
         ObjectClients(*common, mutants),
-        _catalog(scenario, context) if shape.drill == "catalog" else None,
+        _catalog(scenario, context) if shape.feature == "catalog" else None,
         operators if shape.changes != "none" else None,
         SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
         Revocations(shared, scenario.duration_s) if shape.apis == "iam" else None,

@@ -60,7 +60,7 @@ class Amberio(System):
     probe_path = HEALTH
     exits_cleanly = True
     ready_s = 120.0
-    simulator = "tracegen.systems.amberio.sim.session:simulate_system"
+    simulator = "tracegen.systems.amberio.simulator:simulate_system"
     program: Sequence[str] = (sys.executable, "-m", "impl.server")
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:

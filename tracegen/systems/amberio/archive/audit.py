@@ -85,7 +85,7 @@ async def _settle(
         if not wrong:
             current = await _read_everything(shared, scenario.key_prefix)
             held = await archive.contents()
-            if scenario.cluster.drill != "none":  # it judges its own buckets
+            if scenario.cluster.feature != "none":  # it judges its own buckets
                 held = {key: each for key, each in held.items() if key.startswith(keys.prefix + keys.paths)}
             wrong = compare(current, held, scenario.archive, keys, tagged)
         if not wrong:

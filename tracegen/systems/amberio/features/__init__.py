@@ -1,1 +1,1 @@
-"""Drills: clients that test one feature beside a scenario's load, under its faults, and judge the answers."""
+"""Workloads that each test one feature beside a scenario's load, under its faults, and check their own responses."""

@@ -1,11 +1,11 @@
-"""A drill of what the archive does beside shipping: transitions, restores, refusals, and left-over objects.
+"""A workload of what the archive does beside shipping: transitions, restores, refusals, and left-over objects.
 
 It looks at the nodes' disks and into the archive, so only the simulator can run it.
 """
 
 import asyncio
 import hashlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -15,15 +15,13 @@ from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import versioning, xml
+from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
 
-if TYPE_CHECKING:
-    from tracegen.systems.amberio.sim.cluster import SimCluster
-
 BUCKET: Final = "/cooling"
-STORIES: Final = 3
+ITERATIONS: Final = 3
 LEFT_OVER: Final = (1, 5)
 """The generations of objects that an earlier cluster of the same name has left in the archive."""
 EVICTED_S: Final = 4.0
@@ -35,14 +33,14 @@ _NEXT_CENTURY: Final = xml(Retention=xml(Mode="GOVERNANCE", RetainUntilDate="210
 class ArchiveWorkload(FeatureWorkload):
     """A rule transitions what is below `cold/`. The archive's limit must be high, and its faults absent."""
 
-    _cluster: "SimCluster"
+    _cluster: SimCluster
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
         self._cold: list[str] = []
         self._restored_briefly: list[str] = []
         self._overwritten: list[str] = []
-        assert self._cluster.archive is not None, "the drill needs an archive"
+        assert self._cluster.archive is not None, "the workload needs an archive"
         for generation in LEFT_OVER:
             label = {metadata.CLUSTER: CLUSTER_ID, metadata.GENERATION: str(generation), metadata.ETAG: "other"}
             self._cluster.archive.hold([Existing(_key(f"{BUCKET}/left/{generation}"), b"old", "text/plain")], label)
@@ -51,9 +49,9 @@ class ArchiveWorkload(FeatureWorkload):
         await self.configure(BUCKET)
         await self.configure(f"{BUCKET}?lifecycle", xml(LifecycleConfiguration=xml(Rule=rule)))
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
-        if number >= STORIES:
+        if number >= ITERATIONS:
             await asyncio.sleep(1)
             return
         if await self._put(target := f"{BUCKET}/cold/{number}"):
@@ -82,7 +80,7 @@ class ArchiveWorkload(FeatureWorkload):
         await self.expect_response(202, "POST", f"{target}?restore", xml(RestoreRequest=xml(Days=int(3600 / DAY_S))))
         await asyncio.sleep(EVICTED_S)
         if len(holders := self._holders(target)) < 2:
-            self.wrong.append(f"{target} is restored, and on {', '.join(holders) or 'no disk'}")
+            self.findings.append(f"{target} is restored, and on {', '.join(holders) or 'no disk'}")
         await self.expect_response(200, "POST", f"{target}?restore", xml(RestoreRequest=xml(Days=1)))
         self._restored_briefly.append(target)
 
@@ -92,7 +90,7 @@ class ArchiveWorkload(FeatureWorkload):
         self._cluster.archive.refused_keys.add(_key(target))
         if await self._put(target):
             await asyncio.sleep(SHIPPED_S)
-            self.wrong += (
+            self.findings += (
                 f"{node} has not set {target} aside" for node in self._cluster.nodes if not self._refusals(node)
             )
             self._overwritten.append(target)
@@ -117,7 +115,7 @@ class ArchiveWorkload(FeatureWorkload):
             await asyncio.sleep(SHIPPED_S)
             about, _ = self._cluster.archive.objects()[_key(target)]
             if (about.content_type, about.headers) != ("text/html", headers) or kept.items() - about.metadata.items():
-                self.wrong.append(f"{target} was written with {sent}, and is archived as {about}")
+                self.findings.append(f"{target} was written with {sent}, and is archived as {about}")
 
     async def _index(self, target: str) -> None:
         """A node's index says what is archived, and which parts are on its disks."""
@@ -129,7 +127,7 @@ class ArchiveWorkload(FeatureWorkload):
                 (item["target"], item["is_archived"], [part["is_here"] for part in item["ranges"]]) for item in items
             ]
             if found != [(_key(target), True, [True])]:
-                self.wrong.append(f"{target} is archived, and on all disks, but the index has {items}")
+                self.findings.append(f"{target} is archived, and on all disks, but the index has {items}")
 
     def _refusals(self, node: str) -> list[str]:
         inside = self._cluster.sim_node(node).inside()

@@ -6,7 +6,7 @@ and have no faults.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -15,15 +15,14 @@ from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, expect, send_once, texts, until, xml
 from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
-
-if TYPE_CHECKING:
-    from tracegen.systems.amberio.sim.cluster import SimCluster
 
 BACK: Final = "operated"
 THROUGH: Final = "written-through"
 ON_DEMAND: Final = "on-demand"
+ARCHIVE_RULES: Final = (ModeRule(f"{THROUGH}/", "write_through"), ModeRule(f"{ON_DEMAND}/", "none"))
 IMPORTED: Final = ("found/plain", "found/odd//key", "found/../up", "without-a-bucket", "No_Bucket/native")
 LEFT_OUT: Final = ("No_Bucket/../up", "No_Bucket/odd//key")
 """Keys that neither S3 nor the native API can address."""
@@ -39,8 +38,7 @@ State = dict[str, Any]
 class ArchiveOperatorWorkload(FeatureWorkload):
     """All happens in the end, when the load is over."""
 
-    archive_rules = (ModeRule(f"{THROUGH}/", "write_through"), ModeRule(f"{ON_DEMAND}/", "none"))
-    _cluster: "SimCluster"
+    _cluster: SimCluster
 
     def existing(self) -> Sequence[Existing]:
         """See `FeatureWorkload`."""
@@ -52,7 +50,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         for bucket in (BACK, THROUGH, ON_DEMAND):
             await self.configure(f"/{bucket}")
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
         await asyncio.sleep(1)
 
@@ -62,12 +60,12 @@ class ArchiveOperatorWorkload(FeatureWorkload):
             for step in (self._import, self._on_demand, self._outage, self._failing_keys, self._completion):
                 await step()
         except BrokenPromise as error:
-            self.wrong.append(str(error))
-        return self.wrong
+            self.findings.append(str(error))
+        return self.findings
 
     @property
     def _archive(self) -> SimBucket:
-        assert self._cluster.archive is not None, "the drill needs an archive"
+        assert self._cluster.archive is not None, "the workload needs an archive"
         return self._cluster.archive
 
     async def _import(self) -> None:

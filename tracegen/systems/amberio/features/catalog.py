@@ -19,7 +19,7 @@ from tracegen.systems.amberio.features import appends
 from tracegen.systems.amberio.features.appends import Json
 from tracegen.systems.amberio.features.workload import PAUSE_S, TIMEOUT_S, FeatureWorkload
 
-CATALOG: Final = "/iceberg/v1/tables-drill"
+CATALOG: Final = "/iceberg/v1/tables-under-test"
 NAMESPACES: Final = ("a", "b")
 """Each has one table, `t`."""
 SENDS_MAX: Final = 5
@@ -27,20 +27,20 @@ _OUTCOMES: Final[dict[int, Outcome]] = {200: "ok", 204: "ok", 409: "failed"}
 
 
 class CatalogWorkload(FeatureWorkload):
-    """Each story is an append, a transaction, or the life of another table. Times in the history only count events."""
+    """An iteration appends, or creates, moves and drops another table. Times in the history only count events."""
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
         self._history: list[Operation] = []
         self._ticks = count(1)
-        await self.configure("/tables-drill")
+        await self.configure("/tables-under-test")
         for name in NAMESPACES:
             table = {"name": "t", "schema": appends.SCHEMA, "properties": appends.REBASING}
             for url, body in (("/namespaces", {"namespace": [name]}), (f"/namespaces/{name}/tables", table)):
                 if (response := await self._send("POST", url, body, self._key(), 3 * TIMEOUT_S)).status != 200:
                     raise HarnessError(f"POST {url} is answered with {response.status}: {response.body[:300]!r}")
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
         if number % 10 == 5:
             await self._create_move_and_drop(f"t{number}")
@@ -51,7 +51,7 @@ class CatalogWorkload(FeatureWorkload):
         """No crashed transaction blocks a table; and the history is judged."""
         is_done = await self._append(list(NAMESPACES)) and all([await self._load(name) for name in NAMESPACES])
         anomalies = AppendLists(Isolation.STRICT_SERIALIZABLE).check(sorted(self._history, key=lambda each: each.id))
-        self.wrong += [f"commits to the catalog show {each.name}: {each.explanation}" for each in anomalies]
+        self.findings += [f"commits to the catalog show {each.name}: {each.explanation}" for each in anomalies]
         return [] if is_done else ["the tables take no transaction"]
 
     async def _append(self, names: list[str]) -> bool:
@@ -83,7 +83,7 @@ class CatalogWorkload(FeatureWorkload):
         manifests = appends.manifests(content) if chain else []
         listed = [(each["sequence_number"], each["added_snapshot_id"]) for each in reversed(manifests)]
         if listed != [(number, each["snapshot-id"]) for number, each in enumerate(chain, 1)]:
-            self.wrong.append(f"{name}.t has {len(chain)} snapshots, but the manifests (number, snapshot) {listed}")
+            self.findings.append(f"{name}.t has {len(chain)} snapshots, but the manifests (number, snapshot) {listed}")
         return metadata, manifests
 
     async def _create_move_and_drop(self, table: str) -> None:
@@ -98,12 +98,14 @@ class CatalogWorkload(FeatureWorkload):
             key = self._key()
             for _ in range(2):
                 if (response := await self._send(*step, key)).status >= 300:
-                    self.wrong += [f"{step} is answered with {response.body[:200]!r}"] if response.status < 500 else []
+                    self.findings += (
+                        [f"{step} is answered with {response.body[:200]!r}"] if response.status < 500 else []
+                    )
                     return
 
     async def _read(self, target: str) -> bytes | None:
         if 300 <= (response := await self.ask("GET", target)).status < 500:
-            self.wrong.append(f"GET {target} is answered with {response.body[:300]!r}")
+            self.findings.append(f"GET {target} is answered with {response.body[:300]!r}")
         return response.body if response.status == 200 else None
 
     async def _send(self, method: str, url: str, body: Json, key: dict[str, str], times: int = SENDS_MAX) -> Response:

@@ -4,24 +4,37 @@ The versions that the source lists in the end are the truth, so writes that were
 """
 
 import asyncio
+import contextvars
+import random
 from collections import defaultdict
-from typing import Final
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final, TypeVar
 from xml.etree import ElementTree
 
 import msgspec
 
+from impl.config.apis import TargetSettings
+from impl.errors import TargetUnavailable
+from impl.services.jobs.delivery import Body, Reply
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scripting import versioning, xml
+from tracegen.systems.amberio.sim.cluster import SimCluster
 
 WEBHOOK, STORE = "webhook", "store"
 """The names of the targets. The store is this very cluster, so it suffers the same faults."""
 SOURCE, COPY = "source", "copy"
 KEYS: Final = ("a", "b", "c", "d")
+TARGETS: Final = (TargetSettings(WEBHOOK, "webhook", ("*",)), TargetSettings(STORE, "s3", ("*",)))
 THINK_S: Final = 0.1
 
 
 class DeliveriesWorkload(FeatureWorkload):
     """Clients write and delete a few keys of one bucket. The two buckets replicate to each other."""
+
+    def __init__(self, cluster: SimCluster, seed: str, now_ms: Callable[[], int]) -> None:
+        super().__init__(cluster, seed, now_ms)
+        for node in map(cluster.sim_node, cluster.nodes):
+            node.delivery_client = SimDeliveryClient(self, f"{seed}/{node.name}")
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
@@ -35,7 +48,7 @@ class DeliveriesWorkload(FeatureWorkload):
         queue = xml(Queue=WEBHOOK, Event="s3:ObjectCreated:*") + xml(Event="s3:ObjectRemoved:*")
         await self.configure(f"/{SOURCE}?notification", xml(NotificationConfiguration=xml(QueueConfiguration=queue)))
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """A write, a delete, or a write that is mostly refused; sometimes sent again, as an SDK would."""
         target, method = f"/{SOURCE}/{self.rng.choice(KEYS)}", self.rng.choice(("PUT", "PUT", "PUT", "DELETE"))
         headers = {"amz-sdk-invocation-id": str(number)}
@@ -50,11 +63,13 @@ class DeliveriesWorkload(FeatureWorkload):
         about = msgspec.json.decode(message)["Records"][0]["s3"]["object"]
         seen, version = self._reported[about["key"]], int(about["versionId"])
         if "eTag" in about and self._version_of.setdefault(about["eTag"], version) != version:
-            self.wrong.append(f"version {version} of {about['key']} repeats another: it has come back from its replica")
+            self.findings.append(
+                f"version {version} of {about['key']} repeats another: it has come back from its replica"
+            )
         if version not in seen:
             seen.append(version)
             if version < max(seen):
-                self.wrong.append(f"the versions of {about['key']} were first reported in the order {seen}")
+                self.findings.append(f"the versions of {about['key']} were first reported in the order {seen}")
 
     async def outstanding(self) -> list[str]:
         """Both targets have just what the source has."""
@@ -68,7 +83,7 @@ class DeliveriesWorkload(FeatureWorkload):
             etags, copied = list(source.values()), list(copy.values())
             if copied != etags:
                 is_behind = copied == etags[: len(copied)]
-                (lines if is_behind else self.wrong).append(f"{key} has the ETags {etags}, and its replica {copied}")
+                (lines if is_behind else self.findings).append(f"{key} has the ETags {etags}, and its replica {copied}")
         return lines
 
     async def _versions(self, bucket: str, key: str) -> dict[int, str] | None:
@@ -77,3 +92,52 @@ class DeliveriesWorkload(FeatureWorkload):
             return None
         listed = reversed(ElementTree.fromstring(response.body).findall("*[{*}VersionId]"))
         return {int(each.findtext("{*}VersionId", "")): each.findtext("{*}ETag", "")[1:9] for each in listed}
+
+
+LOST_SHARE: Final = 0.08
+LATE_SHARE: Final = 0.15
+LATE_S_MAX: Final = 4.0
+
+T = TypeVar("T")
+
+
+class SimDeliveryClient:
+    """See `DeliveryClient`. Some deliveries are lost, and some arrive long after their sender has given up."""
+
+    def __init__(self, workload: DeliveriesWorkload, seed: str) -> None:
+        self._workload = workload
+        self._rng = random.Random(f"{seed}/deliveries")
+        self._under_way: list[asyncio.Task[object]] = []
+
+    async def notify(self, target: TargetSettings, message: bytes) -> None:
+        """Hand the message to the workload."""
+
+        async def arrive() -> None:
+            self._workload.notified(message)
+
+        await self._deliver(arrive)
+
+    async def request(
+        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
+    ) -> Reply:
+        """Send the request to a node of the same cluster."""
+        text = b"".join([piece async for piece in body.pieces()]).decode()
+        response = await self._deliver(lambda: self._workload.ask(method, url, text, headers))
+        named = {name.decode(): value.decode("latin-1") for name, value in response.headers.items()}
+        return Reply(response.status, named, response.body)
+
+    async def _deliver(self, arrive: Callable[[], Awaitable[T]]) -> T:
+        """What is under way belongs to no node, so it outlives its sender."""
+        if self._rng.random() < LOST_SHARE or self._workload.findings:  # a loop of replicas would never come to rest
+            raise TargetUnavailable("lost")
+        late_s = self._rng.uniform(0, LATE_S_MAX) if self._rng.random() < LATE_SHARE else 0.0
+
+        async def travel() -> T:
+            await asyncio.sleep(late_s)
+            return await arrive()
+
+        task = contextvars.Context().run(asyncio.ensure_future, travel())
+        self._under_way.append(task)
+        if late_s:
+            raise TargetUnavailable("no answer")
+        return await asyncio.shield(task)

@@ -33,7 +33,7 @@ class LifecycleWorkload(FeatureWorkload):
         await self.configure(f"{VERSIONED}?versioning", versioning("Enabled"))
         await self.configure(f"{VERSIONED}?lifecycle", xml(LifecycleConfiguration=keeping))
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
         bucket = self.rng.choice(BUCKETS)
         await asyncio.gather(
@@ -45,7 +45,7 @@ class LifecycleWorkload(FeatureWorkload):
     async def outstanding(self) -> list[str]:
         """What is due is deleted, and nothing else."""
         gone = [each for each in self._kept if (await self.ask("HEAD", each)).status == 404]
-        self.wrong += [f"{each} is gone, though it is the newest noncurrent version" for each in gone]
+        self.findings += [f"{each} is gone, though it is the newest noncurrent version" for each in gone]
         self._doomed = [each for each in self._doomed if (await self.ask("HEAD", each)).status != 404]
         return [f"{each} has not expired" for each in self._doomed]
 
@@ -59,7 +59,7 @@ class LifecycleWorkload(FeatureWorkload):
                 return
             await asyncio.sleep(0.02)
             if (await self.ask("HEAD", target)).status == 404:
-                self.wrong.append(f"{target} is gone, though no rule selected it since it was written")
+                self.findings.append(f"{target} is gone, though no rule selected it since it was written")
         if (await self.ask("PUT", target, "same", _OLD)).status == 200:
             self._doomed.append(target)
 
@@ -68,7 +68,7 @@ class LifecycleWorkload(FeatureWorkload):
         if (await self.ask("PUT", target, "young")).status == 200:
             await asyncio.sleep(0.8 * DAY_S)
             if (await self.ask("HEAD", target)).status == 404 and self.now_ms() < due_ms:
-                self.wrong.append(f"{target} has expired before it was a day old")
+                self.findings.append(f"{target} has expired before it was a day old")
 
     async def _supersede(self, target: str) -> None:
         """Of three versions, the second must stay. So may the first, if a clock that is ahead dated the second."""

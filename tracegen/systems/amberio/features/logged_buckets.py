@@ -1,17 +1,29 @@
 """Logged buckets beside ordinary ones: S3 clients write them, and read their present and their past.
 
-Each story is the only writer of its keys, so it knows what they held at every sequence number that it was told. It ends
-at the first write whose outcome is unknown.
+Each iteration is the only writer of its keys, so it knows what they held at every sequence number that it was told. It
+ends at the first write whose outcome is unknown.
 """
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from typing import Final, NamedTuple
 
 import msgspec
 
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import ArchiveLimits
+from impl.config.settings import Settings
+from impl.config.tiers import LogSettings
+from impl.logtier.tier import LogEnvironment, LogSizes
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.features.workload import NO_RESPONSE, FeatureWorkload
 from tracegen.systems.amberio.scripting import texts, xml
+from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.environment import SimRandom
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.shared_log import Link, SharedLog
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
@@ -28,13 +40,29 @@ KEYS: Final = ("a", "b", "b/c")
 MARK: Final = b"~logged~"
 """What the bodies of logged objects begin with."""
 _LOCKED: Final = {"x-amz-bucket-object-lock-enabled": "true"}
+SETTINGS: Final = LogSettings(
+    backend="server",
+    buckets=(PLAIN, VERSIONED),
+    timeout_s=1.0,
+    followers=("n3",),
+    follower_lag_s=1.0,
+    lease_s=1.0,
+    ship_every_s=0.5,
+    trim_after_s=0.5,
+    fanout=2,
+    retention_s=RETENTION_S,
+    hot_bytes=300_000,
+)
+SIZES: Final = LogSizes(part_bytes=30_000)
+FAULT_SHARE: Final = 0.1
+FAULT_S: Final = 0.3
 
 Bodies = Mapping[str, bytes | None]
 """The body of each path that was written; None if it is deleted."""
 
 
 class _Past(NamedTuple):
-    """What the keys of a story held at a sequence number, which it was told at this time."""
+    """What the keys of an iteration held at a sequence number, which it was told at this time."""
 
     seq: int
     bodies: Bodies
@@ -42,7 +70,25 @@ class _Past(NamedTuple):
 
 
 class LoggedBucketsWorkload(FeatureWorkload):
-    """The log must decide PLAIN and VERSIONED, and keep their past for RETENTION_S. The nodes' clocks must be right."""
+    """Provides the log, and an archive apart from that of the other buckets. The nodes' clocks must be right."""
+
+    _cluster: SimCluster
+
+    def __init__(self, cluster: SimCluster, seed: str, now_ms: Callable[[], int]) -> None:
+        super().__init__(cluster, seed, now_ms)
+        self._log = SharedLog(cluster.loop, self.rng)
+        self._bucket = SimBucket(cluster.loop, self.rng)
+        self._hot: dict[str, MemoryFiles] = {}
+        for node in cluster.nodes:
+            cluster.sim_node(node).log_tier = self._open
+
+    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> LogEnvironment:
+        """A node finds its hot tier as a kill left it, as a power cut did, or not at all."""
+        left = self._hot.get(node, MemoryFiles())
+        files = self._hot[node] = self.rng.choice((left, left.after_power_cut(self.rng), MemoryFiles()))
+        clock, random = self._cluster.sim_node(node).clock, SimRandom(self.rng)
+        archive = RemoteArchive(self._bucket.access(node), ArchiveLimits(), clock, random)
+        return LogEnvironment(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
@@ -56,8 +102,10 @@ class LoggedBucketsWorkload(FeatureWorkload):
             await self.configure(f"/{path}", path)
             self._final[path] = path.encode()
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
+        if self.rng.random() < FAULT_SHARE:
+            await self._disturb_the_log()
         folder = f"{self.rng.choice((PLAIN, VERSIONED))}/{number}/"
         history: list[_Past] = []
         for _ in range(WRITES):
@@ -73,10 +121,24 @@ class LoggedBucketsWorkload(FeatureWorkload):
         await self._try_what_must_fail(folder, history[-1])
 
     async def outstanding(self) -> list[str]:
-        """All that was acknowledged is listed."""
+        """All that was acknowledged is listed, none of it is a register or a part, and the log gets trimmed."""
+        for node in map(self._cluster.sim_node, self._cluster.nodes):
+            rows = inside.rows if (inside := node.inside()) else []
+            self.findings += [f"{node.name} has a register of {row.path}" for row in rows if SETTINGS.decides(row.path)]
+            if any(part.startswith(MARK) for part in node.parts().values()):
+                self.findings.append(f"{node.name} has a part of a logged body")
+        marks = await self._log.marks()
         if not await self._check_lists():
             return ["the native API does not list the logged buckets"]
-        return [] if self._answered else ["no write to a logged bucket was acknowledged"]
+        if not self._answered:
+            return ["no write to a logged bucket was acknowledged"]
+        return [] if marks.trimmed == marks.last else [f"the log stays at {marks}"]
+
+    async def _disturb_the_log(self) -> None:
+        self._log.loss, self._log.cut_off = self.rng.choice(((0.3, set()), (0.0, {self._cluster.nodes[0]})))
+        await asyncio.sleep(FAULT_S)
+        self._log.loss, self._log.cut_off = 0.0, set()
+        self._log.cut_power()
 
     # -- writing
 
@@ -97,7 +159,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         seq = int(header(response, b"x-amberio-seq") or -1)
         is_new = body is not None or bodies.get(path) is not None
         if response.status not in (200, 204) or seq < owed + is_new:
-            self.wrong.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(response)}")
+            self.findings.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(response)}")
             return None
         self._answered = max(seq, self._answered)
         return _Past(seq, {**bodies, path: body}, self.now_ms())
@@ -142,16 +204,16 @@ class LoggedBucketsWorkload(FeatureWorkload):
         if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
             return  # it may have expired
         if response.status < 500 and not _is(response, body and body[start:]):
-            self.wrong.append(f"{path} is read with {when} as {_told(response)}, and was {body!r:.40}")
+            self.findings.append(f"{path} is read with {when} as {_told(response)}, and was {body!r:.40}")
         if listed not in (None, wanted := sorted(path for path, body in past.bodies.items() if body is not None)):
-            self.wrong.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
+            self.findings.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
 
     async def _read_natively(self, path: str, body: bytes | None) -> None:
         """There, even a follower asks the log."""
         response = await self.ask("GET", f"{BLOBS}/{path}")
         is_right = response.status in (404, 410) if body is None else (response.status, response.body) == (200, body)
         if response.status < 500 and not is_right:
-            self.wrong.append(f"{path} is read by the native API as {_told(response)}, and is {body!r:.40}")
+            self.findings.append(f"{path} is read by the native API as {_told(response)}, and is {body!r:.40}")
 
     async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
         """The paths in a folder, by pages; None without an answer."""
@@ -174,14 +236,14 @@ class LoggedBucketsWorkload(FeatureWorkload):
             return False
         wanted = sorted(path for path, body in known.items() if body is not None)
         if [path for path in live if path in known] != wanted:
-            self.wrong.append(f"logged and ordinary buckets hold {wanted}, and are listed as {live}")
+            self.findings.append(f"logged and ordinary buckets hold {wanted}, and are listed as {live}")
         wanted = sorted(path for path in known if path.startswith(VERSIONED) or path in wanted)
         if [path for path in marked if path in wanted] != wanted:
-            self.wrong.append(f"with delete markers, these buckets hold {wanted}, and are listed as {marked}")
+            self.findings.append(f"with delete markers, these buckets hold {wanted}, and are listed as {marked}")
         return True
 
     async def _native_list(self, include_deleted: bool) -> list[str] | None:
-        """The paths of all buckets of this drill, by pages; None without an answer."""
+        """The paths of all buckets of this workload, by pages; None without an answer."""
         paths: list[str] = []
         cursor: str | None = ""
         while cursor is not None and len(paths) == len(set(paths)):

@@ -24,7 +24,7 @@ _BYPASS: Final = {"x-amz-bypass-governance-retention": "true"}
 
 
 class ObjectLockWorkload(FeatureWorkload):
-    """Each story locks one version and attacks it. A lifecycle rule attacks all that are noncurrent."""
+    """Each iteration locks one version and attacks it. A lifecycle rule attacks all that are noncurrent."""
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
@@ -36,10 +36,10 @@ class ObjectLockWorkload(FeatureWorkload):
         default = xml(ObjectLockEnabled="Enabled", Rule=xml(DefaultRetention=xml(Mode="COMPLIANCE", Days=1)))
         await self.configure(f"{BY_DEFAULT}?object-lock", xml(ObjectLockConfiguration=default))
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
-        stories = (self._retain, self._retain, self._hold, self._rely_on_default, self._bypass, self._outlast)
-        await self.rng.choice(stories)(f"k{number}")
+        iterations = (self._retain, self._retain, self._hold, self._rely_on_default, self._bypass, self._outlast)
+        await self.rng.choice(iterations)(f"k{number}")
 
     async def outstanding(self) -> list[str]:
         """A retention ends."""
@@ -60,7 +60,7 @@ class ObjectLockWorkload(FeatureWorkload):
             found = await self._attack(key, version, rights)
             left = {name: header(found, name.encode()) for name in lock}
             if found.status < 500 and left != lock and self.now_ms() < until_ms:
-                self.wrong.append(
+                self.findings.append(
                     f"{target} had {lock}; {until_ms - self.now_ms()} ms before, it is {found.status} {left}"
                 )
                 return
@@ -74,10 +74,10 @@ class ObjectLockWorkload(FeatureWorkload):
         held, _ = await asyncio.gather(holding, self._attack(key, version, _BYPASS))
         await self.ask("PUT", f"{target}&retention", xml(Retention=""), _BYPASS)  # must leave the hold alone
         if (await self.ask("GET", f"{target}&retention")).status == 200:
-            self.wrong.append(f"{target} has a retention, though it never got one")
+            self.findings.append(f"{target} has a retention, though it never got one")
         for _ in range(ATTACKS if held.status == 200 else 0):
             if (await self._attack(key, version, _BYPASS)).status == 404:
-                self.wrong.append(f"{target} is gone in spite of its legal hold")
+                self.findings.append(f"{target} is gone in spite of its legal hold")
                 return
 
     async def _bypass(self, key: str) -> None:
@@ -86,13 +86,13 @@ class ObjectLockWorkload(FeatureWorkload):
         if not (target := await self._locked(key, "GOVERNANCE", until_ms)):
             return
         if (await self.ask("GET", f"{target}&legal-hold")).status == 200:
-            self.wrong.append(f"{target} has a legal hold, though it never got one")
+            self.findings.append(f"{target} has a legal hold, though it never got one")
         for at_ms, rights in ((until_ms, {}), (until_ms + 1, {}), (until_ms, _BYPASS)):
             retention = xml(Retention=xml(Mode="GOVERNANCE", RetainUntilDate=_iso(at_ms)))
             if (await self.ask("PUT", f"{target}&retention", retention, rights)).status == 403:
-                self.wrong.append(f"{target} cannot be retained until {at_ms - until_ms} ms later, with {rights}")
+                self.findings.append(f"{target} cannot be retained until {at_ms - until_ms} ms later, with {rights}")
         if (await self.ask("DELETE", target, "", _BYPASS)).status == 403:
-            self.wrong.append(f"{target} cannot be deleted with the right to bypass its retention")
+            self.findings.append(f"{target} cannot be deleted with the right to bypass its retention")
 
     async def _outlast(self, key: str) -> None:
         """Once a retention is over, it can be removed, even while a minority of the nodes is down."""
@@ -103,7 +103,7 @@ class ObjectLockWorkload(FeatureWorkload):
             if (await self.ask("PUT", f"{target}&retention", xml(Retention=""))).status == 200:
                 return
             await asyncio.sleep(PAUSE_S)
-        self.wrong.append(f"the retention of {target} is long over, and cannot be removed")
+        self.findings.append(f"the retention of {target} is long over, and cannot be removed")
 
     async def _locked(self, key: str, mode: str, until_ms: int) -> str:
         """The target of a new version with this retention; "" if the write fails."""
@@ -116,7 +116,7 @@ class ObjectLockWorkload(FeatureWorkload):
         await self.ask("PUT", f"{BY_DEFAULT}/{key}", key)
         found = await self.ask("HEAD", f"{BY_DEFAULT}/{key}")
         if found.status == 200 and (until := header(found, _UNTIL.encode()) or "") < least:
-            self.wrong.append(f"{BY_DEFAULT}/{key} is retained until {until!r}, not for a day, until {least}")
+            self.findings.append(f"{BY_DEFAULT}/{key} is retained until {until!r}, not for a day, until {least}")
 
     async def _attack(self, key: str, version: str, rights: dict[str, str]) -> Response:
         """Send one request that might harm the version, and then read it."""

@@ -6,17 +6,15 @@ What a node reports of itself, and what a repair counts, is held against the row
 import asyncio
 from collections.abc import Coroutine
 from itertools import permutations
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from impl.errors import InvalidArgument
 from impl.model import NO_BALLOT, Register, present
 from impl.node.runtime import NodeRuntime
 from impl.storage.digests import path_hash
 from tracegen.systems.amberio.features.workload import FeatureWorkload
+from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
-
-if TYPE_CHECKING:
-    from tracegen.systems.amberio.sim.cluster import SimCluster
 
 BUCKET: Final = "by-hand"
 QUIET_S: Final = 6.0
@@ -26,16 +24,16 @@ Result = TypeVar("Result")
 
 
 class RepairsWorkload(FeatureWorkload):
-    """The stories only write: faults leave the replicas different. All nodes must hold all slots."""
+    """The iterations only write: faults leave the replicas different. All nodes must hold all slots."""
 
-    _cluster: "SimCluster"
+    _cluster: SimCluster
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
         self._repaired = 0
         await self.configure(f"/{BUCKET}")
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
         await self.ask("DELETE" if number % 4 == 3 else "PUT", f"/{BUCKET}/{self.rng.randrange(40)}", str(number))
 
@@ -48,7 +46,7 @@ class RepairsWorkload(FeatureWorkload):
                 await self._repair(slot, node, source)
         for node in self._cluster.nodes:
             await self._check_live_heads(node)
-        return [] if self._repaired else ["no replica had missed anything, so the drill has tested nothing"]
+        return [] if self._repaired else ["no replica had missed anything, so the workload has tested nothing"]
 
     async def _compare(self, slot: int, *nodes: str) -> None:
         """Digests differ where the heads do, and count them."""
@@ -57,10 +55,10 @@ class RepairsWorkload(FeatureWorkload):
             told = [[(each.digest, each.objects) for each in of_node if each.prefix == digit] for of_node in found]
             held = [self._generations(node, slot, digit) for node in nodes]
             if (told[0] == told[1]) != (held[0] == held[1]) or sum(count for _, count in told[0]) != len(held[0]):
-                self.wrong.append(f"{nodes} hold {held} in group {digit} of slot {slot}, and report {told}")
+                self.findings.append(f"{nodes} hold {held} in group {digit} of slot {slot}, and report {told}")
             heads = await self._at(nodes[0], self._running(nodes[0]).replica.heads(slot, [digit]))
             if {path: head.generation for path, head in heads} != held[0]:
-                self.wrong.append(f"{nodes[0]} holds {held[0]} in group {digit} of slot {slot}, and shows {heads}")
+                self.findings.append(f"{nodes[0]} holds {held[0]} in group {digit} of slot {slot}, and shows {heads}")
 
     async def _repair(self, slot: int, node: str, source: str) -> None:
         """A dry run changes nothing, a repair of one path nothing else, and one of all leaves nothing."""
@@ -70,13 +68,15 @@ class RepairsWorkload(FeatureWorkload):
             done = await self._at(node, healer.repair(source, slot, paths, is_dry_run))
             found = done.behind, done.healed, self._behind(slot, node, source)
             if found != (wanted := (counted, 0 if is_dry_run else counted, left)):
-                self.wrong.append(f"a repair of {paths or 'all'} on {node} from {source} gives {found}, not {wanted}")
+                self.findings.append(
+                    f"a repair of {paths or 'all'} on {node} from {source} gives {found}, not {wanted}"
+                )
         self._repaired += len(behind)
         try:
             await self._at(node, healer.repair(node, slot, [], False))
         except InvalidArgument:
             return
-        self.wrong.append(f"{node} repairs slot {slot} from itself")
+        self.findings.append(f"{node} repairs slot {slot} from itself")
 
     async def _check_live_heads(self, node: str) -> None:
         async def live() -> list[str]:
@@ -85,7 +85,7 @@ class RepairsWorkload(FeatureWorkload):
         rows = self._registers(node).items()
         held = [path for path, each in rows if path.startswith(BUCKET) and each.head and not each.head.deleted]
         if (told := await self._at(node, live())) != held:
-            self.wrong.append(f"{node} holds {held}, and walks through {told}")
+            self.findings.append(f"{node} holds {held}, and walks through {told}")
 
     def _behind(self, slot: int, node: str, source: str) -> list[str]:
         own = {path: each.accepted for path, each in self._registers(node, slot).items()}

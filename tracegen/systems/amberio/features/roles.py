@@ -7,10 +7,9 @@ from urllib.parse import urlencode
 
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.features.workload import FeatureWorkload
-from tracegen.systems.amberio.node_config import KEY
+from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
 from tracegen.systems.amberio.workload.revocations import headers_of
 
-GUEST_KEY: Final = {"access_key_id": "guest", "secret": "the-key-of-a-second-account"}
 TRIES: Final = 4
 """How often a session is used at each step, so that most nodes have it in their cache."""
 _ASSUME: Final = {"Effect": "Allow", "Action": "sts:AssumeRole"}
@@ -18,7 +17,7 @@ AS_HOST, AS_GUEST = ({"x-access-key": key["access_key_id"], "x-secret-key": key[
 
 
 class RolesWorkload(FeatureWorkload):
-    """Each story has a role of its own. The guest's account never changes, so only the host's can end a session."""
+    """Each iteration has a role of its own. The guest's account never changes, so only the host's can end a session."""
 
     async def prepare(self) -> None:
         """Create the guest's user."""
@@ -32,24 +31,24 @@ class RolesWorkload(FeatureWorkload):
         self._visitor = headers_of(key["AccessKey"])
         self._trust = json.dumps({"Statement": {**_ASSUME, "Principal": {"AWS": user["User"]["Arn"]}}})
 
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """See `FeatureWorkload`."""
         name = f"role-{number}"
         if (made := await self._create(name)) is None:
             return
-        assumed = await self._call(self._visitor, "AssumeRole", RoleArn=made["Role"]["Arn"], RoleSessionName="drill")
+        assumed = await self._call(self._visitor, "AssumeRole", RoleArn=made["Role"]["Arn"], RoleSessionName="workload")
         if assumed is None or not await self._is_admitted(session := headers_of(assumed["Credentials"])):
             return
         if await self._call(AS_HOST, "DeleteRole", RoleName=name) is None:
             return
         self._ended += 1
         if await self._is_admitted(session):
-            self.wrong.append(f"a session of {name} is admitted after the role was deleted")
+            self.findings.append(f"a session of {name} is admitted after the role was deleted")
         elif await self._create(name) and await self._is_admitted(session):
-            self.wrong.append(f"a session of the deleted {name} is admitted as the new role of that name")
+            self.findings.append(f"a session of the deleted {name} is admitted as the new role of that name")
 
     async def outstanding(self) -> list[str]:
-        """The drill has tested something."""
+        """The workload has tested something."""
         return [] if self._ended else ["no role with a working session was ever deleted"]
 
     async def _create(self, name: str) -> Any:

@@ -1,16 +1,15 @@
-"""What all drills share: a few clients that repeat one story, each request at a node chosen by chance."""
+"""What all workloads share: a few clients that repeat one iteration, each request at a node chosen by chance."""
 
 import asyncio
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from itertools import count
-from typing import ClassVar, Final
+from typing import Final
 
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import Workload
-from tracegen.systems.amberio.scenario import ModeRule
 from tracegen.systems.amberio.scripting import send_once
 
 CLIENTS: Final = 3
@@ -25,15 +24,12 @@ NO_RESPONSE: Final = Response(503, {}, b"")
 
 
 class FeatureWorkload(Workload, ABC):
-    """`now_ms` is the true time. Stories add to `wrong` what must never happen."""
-
-    archive_rules: ClassVar[tuple[ModeRule, ...]] = ()
-    """For its own buckets, beside those of the scenario."""
+    """`now_ms` is the true time. Iterations add to `findings` what must never happen."""
 
     def __init__(self, cluster: Cluster, seed: str, now_ms: Callable[[], int]) -> None:
-        self.rng = random.Random(f"{seed}/drill")
+        self.rng = random.Random(f"{seed}/feature")
         self.now_ms = now_ms
-        self.wrong: list[str] = []
+        self.findings: list[str] = []
         self._cluster = cluster
         self._numbers = count()
         self._clients: list[asyncio.Task[None]] = []
@@ -44,7 +40,7 @@ class FeatureWorkload(Workload, ABC):
         """Create the buckets."""
 
     @abstractmethod
-    async def story(self, number: int) -> None:
+    async def iteration(self, number: int) -> None:
         """Send some requests, and judge the answers."""
 
     @abstractmethod
@@ -61,8 +57,8 @@ class FeatureWorkload(Workload, ABC):
         self._is_over = True
         await asyncio.gather(*self._clients)
         for _ in range(TIMEOUT_S):
-            if self.wrong or not await self.outstanding():
-                return self.wrong[:FINDINGS_MAX]
+            if self.findings or not await self.outstanding():
+                return self.findings[:FINDINGS_MAX]
             await asyncio.sleep(1)
         return [f"after {TIMEOUT_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
 
@@ -86,7 +82,9 @@ class FeatureWorkload(Workload, ABC):
         """A node may fail to respond, but must not respond with another status or content."""
         response = await self.ask(method, target, body, headers)
         if response.status < 500 and (response.status != status or content not in (None, response.body)):
-            self.wrong.append(f"{method} {target} returns {response.status} {response.body[:200]!r}; expected {status}")
+            self.findings.append(
+                f"{method} {target} returns {response.status} {response.body[:200]!r}; expected {status}"
+            )
 
     async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
         """Create or configure a bucket. Raises HarnessError."""
@@ -96,6 +94,6 @@ class FeatureWorkload(Workload, ABC):
         raise HarnessError(f"PUT {target} is answered with {response.status}: {response.body[:300]!r}")
 
     async def _client(self) -> None:
-        while not self._is_over and not self.wrong:
-            await self.story(next(self._numbers))
+        while not self._is_over and not self.findings:
+            await self.iteration(next(self._numbers))
             await asyncio.sleep(PAUSE_S)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, nullcontext
 from functools import partial
 from typing import Final, cast
+from urllib.parse import unquote
 
 import msgspec
 
@@ -25,9 +26,9 @@ from impl.storage.sqlite.engine import Sqlite
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork, Way
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.core.cluster import Crossing, Existing, NodeState
+from tracegen.core.cluster import Crossing, Existing, NodeState, Response
+from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.features.table import DRILLS, SimDeliveryClient
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.audits import stripes
@@ -36,15 +37,17 @@ from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
 from tracegen.systems.amberio.sim.audits.queries import audit_queries
 from tracegen.systems.amberio.sim.audits.quiescence import Quiescence
 from tracegen.systems.amberio.sim.audits.stripes import untraced
-from tracegen.systems.amberio.sim.connection import SimConnection
 from tracegen.systems.amberio.sim.corruption import old_for_certain, rot, rot_database, rot_log
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.glitching import Glitching
+from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
 from tracegen.systems.amberio.sim.settings import (
+    NO_FEATURE,
     SECRET,
+    FeatureSettings,
     body_settings,
     cluster_table,
     draw_archive_limits,
@@ -52,6 +55,7 @@ from tracegen.systems.amberio.sim.settings import (
     settings_of,
 )
 from tracegen.systems.amberio.sim.simulation import quiet_logs
+from tracegen.systems.amberio.workload.native import BLOBS
 
 FSYNC_S: Final = (0.0003, 0.003)
 WATCH_EVERY_S: Final = 0.04
@@ -129,12 +133,12 @@ class SimCluster:
         seed: str,
         *,
         archive: ArchiveShape = NO_ARCHIVE,
+        feature: FeatureSettings = NO_FEATURE,
         trace: bool = True,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
     ) -> None:
         quiet_logs()
-        if shape.drill in DRILLS:
-            archive = dataclasses.replace(archive, rules=archive.rules + DRILLS[shape.drill].archive_rules)
+        archive = dataclasses.replace(archive, rules=archive.rules + feature.archive_rules)
         self.loop = loop
         loop.latency = self._work_s
         loop.lateness = functools.partial(self._lateness_s, random.Random(f"{seed}/late"))
@@ -143,7 +147,7 @@ class SimCluster:
         self.network = SimNetwork(loop, shape.node_ids, rng, LATENCY_S, BYTES_PER_S, secret)
         self._run_paths = run_paths
         self._names = shape.node_ids
-        self._has_drill = shape.drill == "failure_detector"
+        self._audits_detector = shape.feature == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
         self._settled_epoch = 0
         self._problems: list[str] = []
@@ -151,7 +155,9 @@ class SimCluster:
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
-        self._settings = settings = settings_of(shape, traces, run_paths.disks, limits, archive, advanced=advanced)
+        self._settings = settings = settings_of(
+            shape, traces, run_paths.disks, limits, archive, advanced=advanced, feature=feature
+        )
         self._bucket: SimBucket | None = None
         if archive.is_there:
             rng = random.Random(f"{seed}/archive")
@@ -180,16 +186,13 @@ class SimCluster:
             )
             for name in self._names
         }
-        self.feature = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
-            if self.feature:
-                node.delivery_client = SimDeliveryClient(self.feature, f"{seed}/{node.name}")
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
-        self._rest = Quiescence(tuple(self._nodes.values()), shape, archive)
+        self._quiescence = Quiescence(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and take bodies; None if they do so at once."""
 
@@ -216,7 +219,8 @@ class SimCluster:
         settings = next(each for each in self._settings.nodes if each.node_id == node)
         return {number: self._disks[node].at(disk.path) for number, disk in enumerate(settings.disks, 1)}
 
-    def _now_ms(self) -> int:
+    def now_ms(self) -> int:
+        """The true time."""
         return EPOCH_MS + int(self.loop.time() * 1000)
 
     @property
@@ -246,7 +250,7 @@ class SimCluster:
         The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
         """
         if self._settings.log.decides(target.removeprefix("/")):
-            return  # the log has it, and its drill looks there
+            return  # the log has it, and its workload checks that
         if is_encrypted:
             if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
@@ -313,10 +317,10 @@ class SimCluster:
     async def unrepaired(self) -> list[str]:
         """See `suite.Inspected`. From now on, clients are prompt."""
         self.pace = None
-        return await self._rest.repaired()
+        return await self._quiescence.repaired()
 
     async def stop(self) -> list[str]:
-        self._problems += await self._rest.reached()
+        self._problems += await self._quiescence.reached()
         for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
             self._problems += await audit_queries(self._nodes[name], self._draw)
         insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}
@@ -324,7 +328,7 @@ class SimCluster:
             self.flush_traces()
             self._problems += untraced(self._run_paths.traces, insides, self._removed_files, self._lost_registers)
         views = {name: inside.running.liveness for name, inside in insides.items()}
-        if self._has_drill and len(views) == len(self._nodes):
+        if self._audits_detector and len(views) == len(self._nodes):
             self._problems += await DetectorAudit(self, views).run()
         for node in self._nodes.values():
             if node.owner is not None and node.owner.is_paused:
@@ -353,7 +357,7 @@ class SimCluster:
         for disk in self._disks.values():
             disk.close()
 
-    def connection(self, node: str) -> SimConnection:
+    def connection(self, node: str) -> "SimConnection":
         return SimConnection(self, node)
 
     async def start_node(self, node: str) -> None:
@@ -361,7 +365,7 @@ class SimCluster:
         await (one.start() if self.operators.shape.changes == "none" else self.operators.start_node(one))
 
     async def kill(self, node: str) -> int:
-        self._ends_ms.append((node, self._now_ms()))
+        self._ends_ms.append((node, self.now_ms()))
         self._nodes[node].kill(power_cut=False)
         return -signal.SIGKILL
 
@@ -371,7 +375,7 @@ class SimCluster:
         return self._disks[node].empty()
 
     async def copy_disk(self, node: str) -> None:
-        self._copied_ms[node] = self._now_ms()
+        self._copied_ms[node] = self.now_ms()
         for disk in self.numbered_disks(node).values():
             disk.copy()
 
@@ -380,7 +384,7 @@ class SimCluster:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
-        old = old_for_certain(self._run_paths.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
+        old = old_for_certain(self._run_paths.traces, node, self._copied_ms[node], self.now_ms(), ends_ms)
         disks = self.numbered_disks(node)
         return sum(disks[number].put_back() for number in sorted(old))
 
@@ -402,7 +406,7 @@ class SimCluster:
         return self._disks[node].spoil()
 
     async def cut_power(self, node: str) -> int:
-        self._ends_ms.append((node, self._now_ms()))
+        self._ends_ms.append((node, self.now_ms()))
         return self._nodes[node].kill(power_cut=True)
 
     def disk(self, node: str) -> SimDisk | SimDisks:
@@ -421,7 +425,7 @@ class SimCluster:
         await self._nodes[node].settle()
 
     async def terminate(self, node: str) -> int:
-        self._ends_ms.append((node, self._now_ms()))
+        self._ends_ms.append((node, self.now_ms()))
         return await self._nodes[node].terminate()
 
     def pause(self, node: str) -> None:
@@ -491,3 +495,57 @@ class SimCluster:
         owner = self._nodes[node].owner
         assert owner is not None, f"{node} is gone"
         return owner
+
+
+STORED: Final = (200, 201)
+
+
+class SimConnection:
+    """A client's connection to a simulated node, with latency in both directions.
+
+    A request goes to the node's router without being serialised. Failures look as
+    they do to a real client: NotSent is raised only if the request never reached the node.
+    """
+
+    def __init__(self, cluster: SimCluster, node: str) -> None:
+        self._cluster = cluster
+        self._node = node
+
+    async def request(
+        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
+    ) -> Response:
+        """Raises NotSent if the request certainly never reached the node, and Lost if it may have."""
+        cluster, name = self._cluster, self._node
+        cluster.asked(_path_in(target))
+        end_s = cluster.loop.time() + deadline_s
+        node = cluster.sim_node(name)
+        await cluster.loop.sleep(cluster.client_latency_s())
+        if node.is_dark:
+            await cluster.loop.sleep(max(0.0, end_s - cluster.loop.time()))
+            raise NotSent(f"{name} does not answer: no connection within {deadline_s:g} s")
+        if not node.is_serving:
+            raise NotSent(f"{name} refuses connections")
+        transfer = draw_transfer(cluster.pace)
+        node.accept(request := SimRequest(method, target, headers, body, transfer))
+        if transfer.cuts_short(body):
+            raise NotSent(f"the client hung up before {name} had the whole body")
+        late = cluster.loop.call_at(end_s, request.resolve, "late")
+        response = await request.result
+        late.cancel()
+        if method == "PUT" and body is not None and isinstance(response, Response) and response.status in STORED:
+            cluster.acknowledged(target, body, is_encrypted=b"x-amz-server-side-encryption" in response.headers)
+        latency_s = cluster.client_latency_s()
+        if response == "late" or cluster.loop.time() + latency_s > end_s:
+            raise Lost(f"{name} did not answer within {deadline_s:g} s")
+        if isinstance(response, str):
+            raise Lost(f"the connection to {name} broke")
+        await cluster.loop.sleep(latency_s)
+        return response
+
+    def close(self) -> None:
+        return None
+
+
+def _path_in(target: str) -> str:
+    """The path of the object that a request is about."""
+    return unquote(target.partition("?")[0]).removeprefix(BLOBS).removeprefix("/")

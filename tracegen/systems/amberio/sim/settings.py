@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, cast
+from typing import Final, NamedTuple, cast
 
 import msgspec
 
@@ -28,11 +28,8 @@ from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
-from tracegen.systems.amberio.features import table as rules
-from tracegen.systems.amberio.features.log_tier import SETTINGS as LOG_SETTINGS
-from tracegen.systems.amberio.features.roles import GUEST_KEY
-from tracegen.systems.amberio.node_config import KEY
-from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
+from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape, ModeRule
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 
@@ -50,6 +47,17 @@ SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""
 
 
+class FeatureSettings(NamedTuple):
+    """What the workload of a feature needs beyond its scenario: jobs, a log tier, or archive modes for its buckets."""
+
+    rules: RuleSettings = RuleSettings()
+    log: LogSettings = LogSettings()
+    archive_rules: tuple[ModeRule, ...] = ()
+
+
+NO_FEATURE: Final = FeatureSettings()
+
+
 def settings_of(
     shape: ClusterShape,
     traces: Path | None,
@@ -58,6 +66,7 @@ def settings_of(
     archive: ArchiveShape,
     *,
     advanced: AdvancedSettings,
+    feature: FeatureSettings,
 ) -> Settings:
     """The settings that all nodes share. Without `traces`, they write none."""
     nodes = tuple(
@@ -81,14 +90,12 @@ def settings_of(
         bodies=body_settings(shape.code, shape.nodes),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
-        jobs=JobSettings(key_rotation=shape.drill != "none", upload_metrics=shape.drill != "none"),
-        s3=S3Settings(
-            anonymous=True, simple_keys=True, part_bytes_min=1, rules=rules.SETTINGS.get(shape.drill, RuleSettings())
-        ),
+        jobs=JobSettings(key_rotation=shape.feature != "none", upload_metrics=shape.feature != "none"),
+        s3=S3Settings(anonymous=True, simple_keys=True, part_bytes_min=1, rules=feature.rules),
         native=NativeSettings(anonymous=True),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
-        log=LOG_SETTINGS if shape.drill == "logged_buckets" else LogSettings(),
+        log=feature.log,
         advanced=advanced,
     )
 

@@ -11,7 +11,7 @@ from tracegen.runner.backends import check_backend
 from tracegen.runner.checking import verify
 from tracegen.runner.report import read_faults
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio import simulator
 from tracegen.systems.amberio.system import execute_on
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.watch.check import check_run
@@ -26,7 +26,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         verdict = asyncio.run(verify(run_paths)).verdict
         return RunResult(verdict=verdict, counts={"events": verdict.events})
     try:
-        report = session.simulate(scenario, case.seed, run_paths, mutants=mutants_here())
+        report = simulator.simulate(scenario, case.seed, run_paths, mutants=mutants_here())
         verdict, reached = check_run(run_paths)
     except HarnessError as error:
         return RunResult.of([str(error)])  # in virtual time no machine is too busy, so the server is to blame

@@ -38,8 +38,8 @@ from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.node import SimNode
-from tracegen.systems.amberio.sim.session import TIMEOUT_S
 from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.simulator import TIMEOUT_S
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
 

@@ -11,7 +11,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run
 
 BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'

@@ -9,7 +9,7 @@ from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.generator.extensions import HANGING_EVERY, hanging
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.unnoticed import noticed
 

@@ -15,7 +15,7 @@ from checker.trace.load import load
 from checker.trace.order import linear_extension
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
 from tracegen.systems.amberio.watch.check import check_traces
 

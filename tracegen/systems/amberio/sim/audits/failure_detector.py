@@ -1,7 +1,7 @@
-"""A drill of the failure detector, in a cluster of at least three nodes that has come to rest.
+"""An audit of the failure detector, in a cluster of at least three nodes that has come to rest.
 
 No promise to clients depends on which nodes are believed to be alive, so no other check notices a wrong belief. The
-drill checks completeness (a silent node is suspected, then declared down) and accuracy (no other node is): Chandra and
+audit checks completeness (a silent node is suspected, then declared down) and accuracy (no other node is): Chandra and
 Toueg, Unreliable Failure Detectors for Reliable Distributed Systems, 1996. Its times are stated here, and not imported:
 they are what operators can rely on.
 """
@@ -40,7 +40,7 @@ class DetectorAudit:
         self._problems: dict[str, str] = {}
 
     async def run(self) -> list[str]:
-        """One line for each step of the drill in which a node held a wrong belief."""
+        """One line for each step of the audit in which a node held a wrong belief."""
         await asyncio.sleep(RECOVERY_S)
         await self._watch("nothing happened to it", HEALTHY)
         for is_draining, status in ((True, "draining"), (False, "healthy")):
@@ -69,6 +69,6 @@ class DetectorAudit:
                 for node in self._cluster.nodes:
                     status = self._views[observer].status(node).status
                     if status not in (allowed if node == self._node else ("healthy",)):
-                        when = f"drill of {self._node}, {step * LOOK_S:.2f} s after {what}"
+                        when = f"audit of {self._node}, {step * LOOK_S:.2f} s after {what}"
                         self._problems.setdefault(what, f"{when}: {observer} reports {node} as {status}")
             await asyncio.sleep(LOOK_S)

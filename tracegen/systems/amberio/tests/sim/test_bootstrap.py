@@ -6,7 +6,8 @@ import pytest
 
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim import cluster, session
+from tracegen.systems.amberio import simulator
+from tracegen.systems.amberio.sim import cluster
 from tracegen.systems.amberio.sim.node import SimNode
 
 
@@ -23,7 +24,7 @@ def test_nodes_not_informed_that_their_disks_are_new_ask_each_other_and_serve(
 
     monkeypatch.setattr(cluster, "SimNode", Asking)
     scenario = scenarios.find("parts-collected")
-    report = session.simulate(scenario, 1, RunPaths(tmp_path / "run"))
+    report = simulator.simulate(scenario, 1, RunPaths(tmp_path / "run"))
     assert (report.problems, report.inadequate) == ([], [])
     assert set(reached) == set(scenario.cluster.node_ids)
 
@@ -58,5 +59,5 @@ for_s = 0.5
 def test_a_node_that_is_stopped_while_it_starts_can_be_started_again(tmp_path: Path) -> None:
     file = tmp_path / "stopped-early.toml"
     file.write_text(STOPPED_EARLY)
-    report = session.simulate(scenarios.find(str(file)), 1, RunPaths(tmp_path / "run"))
+    report = simulator.simulate(scenarios.find(str(file)), 1, RunPaths(tmp_path / "run"))
     assert report.problems == []

@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.targets.table import TARGETS
 
 pytestmark = pytest.mark.gate

@@ -9,7 +9,7 @@ from checker.tests.support import read_fields
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 
 pytestmark = pytest.mark.gate
 

@@ -17,7 +17,7 @@ from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
-from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.gate

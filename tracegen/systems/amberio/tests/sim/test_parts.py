@@ -7,7 +7,7 @@ import pytest
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio import simulator
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
@@ -30,8 +30,8 @@ def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkey
                 removed[node] = len(self.disk(node).removed)
             return await super().stop()
 
-    monkeypatch.setattr(session, "SimCluster", Counted)
-    report = session.simulate(SCENARIO, 1, RunPaths(tmp_path / "run"))
+    monkeypatch.setattr(simulator, "SimCluster", Counted)
+    report = simulator.simulate(SCENARIO, 1, RunPaths(tmp_path / "run"))
     assert (report.problems, report.inadequate) == ([], [])
     assert len(removed) == SCENARIO.cluster.nodes and all(count > 0 for count in removed.values()), removed
 

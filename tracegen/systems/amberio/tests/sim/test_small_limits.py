@@ -16,8 +16,8 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.runner.backends import check_backend
 from tracegen.systems.amberio.generator.extensions import CORNER_EVERY, corners, rotation
 from tracegen.systems.amberio.scenario import find
-from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.sim.small_limits import SMALL, draw_advanced
+from tracegen.systems.amberio.simulator import simulate
 
 
 def test_every_advanced_setting_has_values_below_its_default() -> None:
