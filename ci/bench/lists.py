@@ -13,7 +13,8 @@ from typing import Any
 from ci.bench.growth import fill
 from impl.api.s3.wire.responses import contents_of
 from impl.model import ReplicaSet
-from impl.node.coordinator.lister import Lister, Objects, summarised
+from impl.node.coordinator.lister import Lister, summarised
+from impl.node.interface import ObjectListing
 from impl.node.tests.rig import context_of, seen_by
 from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage.tests.rig import opened
@@ -21,7 +22,7 @@ from impl.storage.tests.rig import opened
 KEYS = 10_000
 PAGE = 1000
 PAIRS = 30
-Page = Callable[[str, int, str | None], Awaitable[Objects]]
+Page = Callable[[str, int, str | None], Awaitable[ObjectListing]]
 
 
 def main() -> None:
@@ -46,7 +47,7 @@ async def _pairs(directory: Path) -> list[tuple[float, float]]:
         return [(await _cpu_ms(lister.objects), await _cpu_ms(merged)) for _ in range(PAIRS)]
 
 
-async def _merged(lister: Lister, prefix: str, limit: int, after: str | None) -> Objects:
+async def _merged(lister: Lister, prefix: str, limit: int, after: str | None) -> ObjectListing:
     return summarised(await lister.page(prefix, limit, after, include_deleted=False))
 
 

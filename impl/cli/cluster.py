@@ -95,7 +95,7 @@ def heal(
         raise typer.Exit(1)
     if not verify:
         return
-    found = count_copies(session, wait, mends=True)
+    found = count_copies(session, wait, repairs=True)
     if not session.as_json:
         if found.short:
             print_for_people(

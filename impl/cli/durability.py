@@ -13,8 +13,8 @@ from impl.cli.members import membership
 from impl.cli.nodes import Wait, wait_until
 from impl.cli.output import table
 from impl.cli.session import Session
-from impl.node.membership.kinds import KINDS, Tallies
-from impl.node.membership.ledger import Durability, Entry
+from impl.node.membership.kinds import KINDS, TotalsByKind
+from impl.node.membership.ledger import Durability, LedgerEntry
 
 app = group()
 
@@ -53,19 +53,19 @@ def durability(
     raise typer.Exit(exit_code(found.kinds))
 
 
-def exit_code(kinds: Tallies) -> int:
+def exit_code(kinds: TotalsByKind) -> int:
     """1 if anything is damaged, else 2 if anything is not checked, else 0."""
     if any(of.damaged for of in kinds.values()):
         return 1
     return 2 if any(of.unchecked for of in kinds.values()) else 0
 
 
-def notes(kinds: Tallies) -> list[str]:
+def notes(kinds: TotalsByKind) -> list[str]:
     """The lines that explain tallies."""
     return [f"{kind}{'' if of.damaged else ', NOT CHECKED'}: {note}" for kind, of in kinds.items() for note in of.notes]
 
 
-def count_copies(session: Session, wait_s: float, *, mends: bool = False) -> Durability:
+def count_copies(session: Session, wait_s: float, *, repairs: bool = False) -> Durability:
     """A pass of the ledger; by the same node while that is up, so that each replaces the last one in the metrics."""
     status = membership(session)
     up = (each.member.node for each in status.members if each.progress and each.member.state == "active")
@@ -77,7 +77,7 @@ def count_copies(session: Session, wait_s: float, *, mends: bool = False) -> Dur
             raise CommandError(f"the count has failed: {found.trouble or 'its node has restarted'}")
         return found
 
-    session.admin("POST", url, mends=mends)
+    session.admin("POST", url, repairs=repairs)
     wait_until("all copies are verified", lambda: counted().ended_ms > 0, wait_s)
     return counted()
 
@@ -95,7 +95,7 @@ def _verdict(one: ObjectDurability) -> str:
     return f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks{but}"
 
 
-def _line(entry: Entry) -> str:
+def _line(entry: LedgerEntry) -> str:
     missing = f"; not on {', '.join(entry.missing)}" if entry.missing else ""
     shards = ""
     if of := entry.shards:

@@ -168,7 +168,7 @@ class LogTier:
                 await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
         finally:
             turn.release()
-        raise Overloaded(f"{key!r} is changed all the time; slow down")
+        raise Overloaded(f"{key!r} is changing too often; slow down")
 
     async def put(self, key: str, value: bytes) -> int:
         """Write a key that `update` is never used on, whatever it holds. Raises as `update` does."""

@@ -1,10 +1,9 @@
 """What all parts of a node share: its settings, its open disks, its links, and the guards that rest on these alone."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from impl.cluster.disk_generations import DiskGenerations
@@ -38,7 +37,7 @@ ROLLED_BACK: Final = (
 
 
 class NodeContext:
-    """The open resources of one node. `directories` maps a slot to the directory of its disk; `bodies` holds parts."""
+    """The open resources of one node. `bodies` holds parts."""
 
     def __init__(
         self,
@@ -47,9 +46,8 @@ class NodeContext:
         identity: NodeIdentity,
         *,
         store: Store,
-        directories: Sequence[Path],
         bodies: Disk,
-        room: FreeSpace,
+        free_space: FreeSpace,
         rounds: Rounds,
         record: MembershipRecord,
         tracer: Tracer,
@@ -60,7 +58,7 @@ class NodeContext:
         self.clock = clock = environment.clock
         self.random = environment.random
         self.store = store
-        self.room = room
+        self.free_space = free_space
         self.rounds = rounds
         self.record = record
         self.epochs = record.epochs
@@ -69,12 +67,14 @@ class NodeContext:
         self.topology = topology = topology_of(identity, self.epochs)
         self.fence = Fence()
         self.epochs.follow(lambda _: self.fence.advance())
-        self.load = Load(clock)
+        self.load = LoadMeter(clock)
         request_s = settings.limits.request_s
         self.timing = Timing(request_s, attempt_lifetime_s=max(settings.healing.tombstone_grace_s, request_s))
 
+        directories = store.disks.directories
+
         def has_free_space(slot: int) -> bool:
-            return room.has_space_for_parts(directories[slot])
+            return free_space.has_space_for_parts(directories[slot])
 
         layout = MultiDiskLayout(directories)
         self.parts = PartStore(layout, bodies, has_free_space, settings.advanced)
@@ -176,7 +176,7 @@ class Fence:
                 self.idle.set()
 
 
-class Load:
+class LoadMeter:
     """A context for each request. It measures how busy the node is, so that background work can yield to clients."""
 
     def __init__(self, clock: Clock) -> None:

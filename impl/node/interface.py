@@ -1,9 +1,12 @@
-"""The interfaces of the node that the API uses. Protocols only, so that neither side imports the other."""
+"""The node as the layers above it see it: its interfaces, and the values that they return."""
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Protocol
 
+import msgspec
+
 from impl.config.limits import AdvancedSettings
+from impl.config.tiers import Mode
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -22,7 +25,7 @@ from impl.protocol.retention import QuorumTime
 from impl.summary import Summary
 
 
-class Made(Protocol):
+class WriteResult(Protocol):
     """The result of a write to a path."""
 
     @property
@@ -33,106 +36,109 @@ class Made(Protocol):
     def version(self) -> int: ...
 
 
-class Written(Made, Protocol):
-    """The outcome of a put or delete. If refused, generation and etag are those of the head that caused the refusal.
+class Written(msgspec.Struct, frozen=True):
+    """The result of a put or delete. For `refused`, generation and etag are those found.
 
-    `is_id_taken`: nothing was done, because the write id belongs to another write.
+    `version` is the one that was created, removed or amended, and `marker` says whether that is a delete marker. If
+    `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
+    `updated_at_ms` is that of the path's head now, which for a retry may be a later write's.
+    `applied_at_ms` is the write's own `Applied.at_ms`.
     """
 
-    @property
-    def outcome(self) -> Outcome: ...
-    @property
-    def size_bytes(self) -> int: ...
-    @property
-    def deleted(self) -> bool: ...
-    @property
-    def committed_replicas(self) -> int: ...
-    @property
-    def slot(self) -> int: ...
-    @property
-    def marker(self) -> bool: ...
-    @property
-    def is_id_taken(self) -> bool: ...
-    @property
-    def updated_at_ms(self) -> int: ...
-    @property
-    def applied_at_ms(self) -> int: ...
+    outcome: Outcome
+    slot: int
+    generation: int
+    etag: str | None
+    size_bytes: int
+    deleted: bool
+    committed_replicas: int
+    version: int = NULL_VERSION
+    marker: bool = False
+    is_id_taken: bool = False
+    updated_at_ms: int = 0
+    applied_at_ms: int = 0
 
 
-class Listing(Protocol):
-    """A page of heads, in UTF-8 byte order of their paths. `next_after` is its last path, or None at the end."""
+class Listing(msgspec.Struct, frozen=True):
+    """A page, in the order of the paths' UTF-8 bytes; `next_after` is None on the last one.
 
-    @property
-    def items(self) -> Sequence[tuple[str, Head]]: ...
-    @property
-    def next_after(self) -> str | None: ...
+    `scans` has the trace events of the answers that it was merged from.
+    """
+
+    items: list[tuple[str, Head]]
+    next_after: str | None
+    scans: tuple[str, ...] = ()
 
 
-class Objects(Protocol):
+class ObjectListing(msgspec.Struct, frozen=True):
     """A `Listing` of objects, of which there is only what S3's lists show."""
 
-    @property
-    def items(self) -> Sequence[Summary]: ...
-    @property
-    def next_after(self) -> str | None: ...
+    items: list[Summary]
+    next_after: str | None
+    scans: tuple[str, ...] = ()
 
 
-class Member(Protocol):
-    """A node as seen from this one. `incarnation` is None until it has been heard from."""
+class MemberStatus(msgspec.Struct, frozen=True):
+    """A node of the cluster as this one sees it."""
 
-    @property
-    def node_id(self) -> str: ...
-    @property
-    def address(self) -> str: ...
-    @property
-    def status(self) -> str: ...
-    @property
-    def incarnation(self) -> int | None: ...
+    node_id: str
+    address: str
+    status: str
+    incarnation: int | None
 
 
 class BodySource(Protocol):
-    """A body that is still arriving. `size_bytes` is None if unannounced; `read` returns b"" at the end."""
+    """A request body as it arrives. `size_bytes` is None if the client did not declare it."""
 
     size_bytes: int | None
 
-    async def read(self) -> bytes: ...
+    async def read(self) -> bytes:
+        """The next piece, b"" at the end; raises BodyCutShort if the client stops before its declared length."""
+        ...
 
 
-class Lag(Protocol):
-    """What is waiting on one node to be shipped to the archive."""
+class SkippedKey(msgspec.Struct, frozen=True):
+    """A key of the archive that no API can address, and why."""
 
-    @property
-    def pending(self) -> int: ...
-    @property
-    def pending_bytes(self) -> int: ...
-    @property
-    def oldest_s(self) -> float: ...
-    @property
-    def trouble(self) -> str | None: ...
-    @property
-    def imported(self) -> int: ...
-    @property
-    def is_import_done(self) -> bool: ...
+    key: str
+    reason: str
 
 
-class Indexed(Protocol):
-    """A node's archive record of a path. `here` holds the digests of the parts on its disk."""
+class Lag(msgspec.Struct, frozen=True):
+    """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
 
-    @property
-    def path(self) -> str: ...
-    @property
-    def head(self) -> Head: ...
-    @property
-    def archived(self) -> int: ...
-    @property
-    def is_finalized(self) -> bool: ...
-    @property
-    def target(self) -> str: ...
-    @property
-    def here(self) -> Collection[str]: ...
+    `quarantined` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
+    not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
+    first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
+    """
+
+    pending: int
+    pending_bytes: int
+    oldest_s: float
+    quarantined: int
+    shipping_failures: int
+    circuit: str
+    trouble: str | None
+    mode: Mode
+    is_import_done: bool
+    imported: int
+    left_out: int
+    not_imported: tuple[SkippedKey, ...]
+    import_trouble: str | None
 
 
-class Refusals(Protocol):
+class ArchiveRecord(msgspec.Struct, frozen=True):
+    """What this node has recorded about a path and its archive copy; `here` are the parts on its disk."""
+
+    path: str
+    head: Head
+    archived: int
+    is_finalized: bool
+    target: str
+    here: frozenset[str]
+
+
+class QuarantineOperations(Protocol):
     """The paths that the archive refuses while it accepts others."""
 
     async def named(self, after: str, limit: int) -> Sequence[tuple[str, Quarantine]]: ...
@@ -143,11 +149,11 @@ class ArchiveOperations(Protocol):
     """The archive operations of a node, run by its background task."""
 
     @property
-    def refusals(self) -> Refusals: ...
+    def refusals(self) -> QuarantineOperations: ...
     def lag(self) -> Lag: ...
     async def archive(self, path: str) -> tuple[int, str]: ...
     async def verify(self, path: str, generation: int) -> bool: ...
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[Indexed], str | None]: ...
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[ArchiveRecord], str | None]: ...
 
 
 class ColdTier(Protocol):
@@ -216,7 +222,7 @@ class Node(ObjectWriter, Protocol):
     def no_quorum(self) -> str | None: ...
     def membership(self) -> Membership: ...
 
-    def members(self) -> Sequence[Member]: ...
+    def members(self) -> Sequence[MemberStatus]: ...
     def lag(self) -> Lag | None: ...
     def locate(self, path: str) -> tuple[int, ReplicaSet]: ...
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]: ...
@@ -243,7 +249,7 @@ class ObjectNode(Node, Protocol):
     async def restore(self, path: str) -> int: ...
     async def rearchive(self, path: str) -> int: ...
     async def await_log_shipped(self) -> None: ...
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects: ...
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing: ...
     def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
@@ -253,22 +259,19 @@ class ObjectNode(Node, Protocol):
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 
 
-class Healed(Protocol):
-    """The result of healing: how many paths were behind, how many of them caught up, and how many failed."""
+class HealResult(msgspec.Struct):
+    """The result of a comparison with another node: paths that were behind, and how many caught up or failed."""
 
-    @property
-    def behind(self) -> int: ...
-    @property
-    def healed(self) -> int: ...
-    @property
-    def errors(self) -> int: ...
+    behind: int = 0
+    healed: int = 0
+    errors: int = 0
 
 
-class Healer(Protocol):
+class HealerOperations(Protocol):
     """Adopts heads that another node has accepted."""
 
-    async def compare(self, node: str) -> Healed: ...
-    async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> Healed: ...
+    async def compare(self, node: str) -> HealResult: ...
+    async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> HealResult: ...
 
 
 class Slotlet(Protocol):
@@ -282,7 +285,7 @@ class Slotlet(Protocol):
     def objects(self) -> int: ...
 
 
-class Replica(Protocol):
+class ReplicaOperations(Protocol):
     """This node's own store, read without a quorum, for tools and for healing."""
 
     async def register(self, slot: int, path: str) -> Register: ...

@@ -14,9 +14,9 @@ from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, S
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator import locks
-from impl.node.coordinator.lister import PAGE_BYTES_MAX, Listing, Objects, listed_bytes, summarised
-from impl.node.node import LIST_LIMIT_MAX, Node, Requests, Written
-from impl.node.parts.uploads import BodySource
+from impl.node.coordinator.lister import PAGE_BYTES_MAX, listed_bytes, summarised
+from impl.node.interface import BodySource, Listing, ObjectListing, Written
+from impl.node.node import LIST_LIMIT_MAX, Node, RequestHandlers
 from impl.protocol.change import Change, Condition, resolved
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class LoggedNode(Node):
     def __init__(
         self,
         context: NodeContext,
-        requests: Requests,
+        requests: RequestHandlers,
         tiering: Tiering | None,
         log: "LogService",
         only: Literal["registers", "log"] | None = None,
@@ -101,7 +101,7 @@ class LoggedNode(Node):
         items = sorted((item for item in items if end is None or item[0] <= end), key=lambda item: item[0])
         return Listing(items[:limit], items[limit - 1][0] if len(items) > limit else end)
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
         if names_a_bucket(prefix) and not self.is_logged(prefix):
             return await super().list_objects(prefix, limit, after)
         return summarised(await self.list(prefix, limit, after, include_deleted=False))

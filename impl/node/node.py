@@ -21,15 +21,15 @@ from impl.model import (
     replicated,
 )
 from impl.node import status
-from impl.node.cache.tiering import Lag, Tiering
+from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator import locks
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.coordinator.lister import Lister, Listing, Objects
+from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.read_leases import ReadLeases
-from impl.node.coordinator.reader import Known, Reader
-from impl.node.parts.uploads import BodySource, Uploads, inline, unless_replaced
-from impl.node.status import Member
+from impl.node.coordinator.reader import ChosenHead, Reader
+from impl.node.interface import BodySource, Lag, Listing, MemberStatus, ObjectListing, Written
+from impl.node.parts.uploads import Uploads, inline, unless_replaced
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
@@ -44,31 +44,8 @@ LIST_LIMIT_MAX = 1001
 BRING_BACK_ATTEMPTS: Final = 10
 
 
-class Written(msgspec.Struct, frozen=True):
-    """The result of a put or delete. For `refused`, generation and etag are those found.
-
-    `version` is the one that was created, removed or amended, and `marker` says whether that is a delete marker. If
-    `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
-    `updated_at_ms` is that of the path's head now, which for a retry may be a later write's.
-    `applied_at_ms` is the write's own `Applied.at_ms`.
-    """
-
-    outcome: Outcome
-    slot: int
-    generation: int
-    etag: str | None
-    size_bytes: int
-    deleted: bool
-    committed_replicas: int
-    version: int
-    marker: bool
-    is_id_taken: bool = False
-    updated_at_ms: int = 0
-    applied_at_ms: int = 0
-
-
 @dataclass(frozen=True)
-class Requests:
+class RequestHandlers:
     """What runs the requests of clients: changes and reads of one path, lists, and bodies too large for a head."""
 
     coordinator: Coordinator
@@ -81,7 +58,7 @@ class Requests:
 class Node:
     """The operations of one node. `tiering` is None if it has no archive."""
 
-    def __init__(self, context: NodeContext, requests: Requests, tiering: Tiering | None) -> None:
+    def __init__(self, context: NodeContext, requests: RequestHandlers, tiering: Tiering | None) -> None:
         self.node_id = context.topology.node_id
         self.advanced = context.settings.advanced
         self.cluster_id = context.topology.identity.cluster_id
@@ -103,7 +80,7 @@ class Node:
         """The slot of a path and the nodes that hold it."""
         return self._locate(path)
 
-    def members(self) -> Sequence[Member]:
+    def members(self) -> Sequence[MemberStatus]:
         """All nodes of the cluster, including this one."""
         return status.members(self._context)
 
@@ -328,7 +305,7 @@ class Node:
         """Before a new version is written, bring back the current body if only the archive may hold it.
 
         The archive keeps one version for each key, so the next shipment replaces this one. The current version is
-        written again with its parts on our disks, so it is not evicted before that write is shipped and settled.
+        written again with its parts on our disks, so it is not evicted before that write is shipped and finalized.
 
         Returns the change to make: if it expects the generation that was found, it now expects the next one.
         """
@@ -346,7 +323,7 @@ class Node:
             if change.condition.kind != "generation_is":
                 return change
             return msgspec.structs.replace(change, condition=Condition("generation_is", generation=generation))
-        raise Overloaded(f"{path!r} is changed all the time; slow down")
+        raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def _write_anew(self, path: str, head: Head) -> int | None:
         """Write the current version again, unchanged, with its body on our disks; a concurrent write wins.
@@ -389,7 +366,7 @@ class Node:
                 return head.size_bytes
             await self._restore_body(path, head)
             restored = head.parts
-        raise Overloaded(f"{path!r} is changed all the time; slow down")
+        raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def _restore_body(self, path: str, head: Head) -> None:
         if head.is_imported and self._tiering is not None:  # ranges are not checked against the archive's checksum
@@ -405,9 +382,9 @@ class Node:
         if path.startswith(LEASED):
             return await self._leases.head(path, self._read_with_lease)
         with self.load:
-            return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
+            return await (self._reader.head(path) if self._tiering is None else self._tiering.head_or_import(path))
 
-    async def _read_with_lease(self, path: str) -> Known:
+    async def _read_with_lease(self, path: str) -> ChosenHead:
         return await self._reader.known(path, with_lease=self._context.settings.limits.read_leases)
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
@@ -430,7 +407,7 @@ class Node:
         self._trace_list(prefix, after, page, items)
         return page
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
         """As `list` without deleted paths, but of each head there is only what S3's lists show."""
         _check_limit(limit)
         with self.load:
@@ -440,7 +417,7 @@ class Node:
         return page
 
     def _trace_list(
-        self, prefix: str, after: str | None, page: Listing | Objects, items: Iterable[events.Item]
+        self, prefix: str, after: str | None, page: Listing | ObjectListing, items: Iterable[events.Item]
     ) -> None:
         if self._tracer.enabled and not prefix.startswith(SYSTEM_START):
             listed = tuple(items)

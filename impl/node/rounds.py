@@ -1,10 +1,11 @@
-"""Fresh ballots that never repeat, neither after a restart nor in a later life of a node that lost its disk.
+"""Fresh ballots that never repeat, neither after a restart nor in a later disk generation of a node that lost its disk.
 
-*After a restart*: rounds are reserved durably, in blocks, before they are used. *In a later life*: each life has rounds
-of its own. Those of life n are the numbers whose binary form ends in exactly n - 1 zeros (1, 3, 5... then 2, 6, 10...
-then 4, 12, 20...). So no life reuses a round of an earlier one, even though the disk has forgotten them, and each life
-has a round above any other. Giving each life a range of its own (`life << 40`) would not do: an early life that climbs
-above other ballots would end up in the range of a later one.
+*After a restart*: rounds are reserved durably, in blocks, before they are used. *In a later disk generation*: each disk
+generation has rounds of its own. Those of disk generation n are the numbers whose binary form ends in exactly n - 1
+zeros (1, 3, 5... then 2, 6, 10... then 4, 12, 20...). So no disk generation reuses a round of an earlier one, even
+though the disk has forgotten them, and each disk generation has a round above any other. Giving each disk generation a
+range of its own (`generation << 40`) would not do: an early disk generation that climbs above other ballots would end
+up in the range of a later one.
 """
 
 from impl.config.limits import AdvancedSettings
@@ -13,7 +14,7 @@ from impl.storage.records import NodeRecords
 
 
 class Rounds:
-    """Issues the ballots of one life of a node. Rounds of a block that a crash leaves unused are skipped."""
+    """Issues the ballots of one disk generation of a node. Rounds of a block that a crash leaves unused are skipped."""
 
     def __init__(self, node_id: str, records: NodeRecords, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -24,7 +25,7 @@ class Rounds:
         self._limit = 0
 
     async def open(self) -> None:
-        assert self._disk_generation > 0, "a node that does not know its life must propose nothing"
+        assert self._disk_generation > 0, "a node that does not know its disk generation must propose nothing"
         count = self._block
         first = await self._records.reserve_rounds(count)
         self._next, self._limit = self._own(first), first + count
@@ -44,7 +45,7 @@ class Rounds:
 
     @property
     def _step(self) -> int:
-        """The distance between two rounds of this life."""
+        """The distance between two rounds of this disk generation."""
         return 1 << self._disk_generation
 
     @property
@@ -52,5 +53,5 @@ class Rounds:
         return self._advanced.rounds_batch * self._step
 
     def _own(self, at_least: int) -> int:
-        """The first round of this life that is not below `at_least`."""
+        """The first round of this disk generation that is not below `at_least`."""
         return at_least + (self._step // 2 - at_least) % self._step

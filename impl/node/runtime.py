@@ -12,14 +12,14 @@ from impl.cluster.watermarks import WatermarkPacer
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, OnBucket
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import Reach, open_tier
+from impl.node.cache.tier import ArchiveMonitor, open_tier
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
-from impl.node.limits import Memory
+from impl.node.limits import MemoryLimits
 from impl.node.logged import LoggedNode
 from impl.node.maintenance.garbage_collector import EndUploads, GarbageCollector
 from impl.node.maintenance.healer import Healer
@@ -28,16 +28,16 @@ from impl.node.maintenance.recoverer import Recoverer
 from impl.node.maintenance.scrubber import RowScrubber, Scrubber
 from impl.node.maintenance.striping import StripeStore, Striping
 from impl.node.maintenance.tombstone_collector import TombstoneCollector
-from impl.node.membership.calls import Calls, Progress
+from impl.node.membership.calls import MoveCalls, MoveProgress
 from impl.node.membership.inventory import Inventory
 from impl.node.membership.moves import Moves
 from impl.node.membership.register import Unfinished
 from impl.node.membership.rejoiner import Rejoiner
-from impl.node.node import Node, Requests
+from impl.node.node import Node, RequestHandlers
 from impl.node.parts.uploads import Uploads
 from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.grants import Grants
-from impl.node.replica.local import Local
+from impl.node.replica.local import LocalReplica
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.status import slots_without_quorum
@@ -77,7 +77,7 @@ class NodeRuntime(JobGroup):
     def __init__(
         self,
         context: NodeContext,
-        archive: Reach | None,
+        archive: ArchiveMonitor | None,
         log_tier: "LogService | None",
         on_bucket: OnBucket,
         end_uploads: EndUploads,
@@ -88,12 +88,12 @@ class NodeRuntime(JobGroup):
         self.liveness = context.liveness
         self.failed = context.store.disks.failed
         self.flush = context.tracer.flush
-        self.replica = Local(context.store, context.parts, context.settings.advanced)
+        self.replica = LocalReplica(context.store, context.parts, context.settings.advanced)
         self._striping: Striping
 
         # Bodies. A node's calls about shards may go to itself, so they lead back up, as those of other nodes do.
         stripes = StripeStore(context, lambda call: self._striping.respond(call))
-        memory = Memory(limits.uploads_bytes_max, limits.downloads_bytes_max)
+        memory = MemoryLimits(limits.uploads_bytes_max, limits.downloads_bytes_max)
         self._uploads = uploads = Uploads(
             context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
         )
@@ -116,8 +116,8 @@ class NodeRuntime(JobGroup):
             on_accepted=lambda path, head: self._striping.on_accepted(path, head),
         )
         replica = Replica(context, pinning, grants)
-        progress = Progress()
-        calls = Calls(context.topology.node_id, context.peers, Inventory(context, replica, progress).respond)
+        progress = MoveProgress()
+        calls = MoveCalls(context.topology.node_id, context.peers, Inventory(context, replica, progress).respond)
 
         # Requests
         deletions, unfinished = DeletionAgreement(context), Unfinished(context, calls)
@@ -130,7 +130,7 @@ class NodeRuntime(JobGroup):
         reader = Reader(context, replica, coordinator, read_repair.is_behind)
         lister = Lister(context, reader)
         context.epochs.follow(lambda _: lister.follow())
-        requests = Requests(coordinator, reader, lister, uploads, self._leases)
+        requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
         tiering = importer = None
         if archive and fetcher:
             shipper = Shipper(context, archive.tier, reader, uploads, fetcher)
@@ -167,7 +167,9 @@ class NodeRuntime(JobGroup):
         )
         super().__init__(
             BackgroundTask("watermarks", context.marks.keep, every(clock, WATERMARKS_EVERY_S), waits_first=True),
-            BackgroundTask("free space", context.room.measure, every(clock, FREE_SPACE_EVERY_S), waits_first=True),
+            BackgroundTask(
+                "free space", context.free_space.measure, every(clock, FREE_SPACE_EVERY_S), waits_first=True
+            ),
             tiering,
             replica,
             self._leases,
@@ -206,7 +208,7 @@ class NodeRuntime(JobGroup):
     def collect(self) -> Iterator[Metric]:
         context = self.context
         yield from super().collect()
-        storage = (context.store.registers, context.store.disks, context.parts, context.room)
+        storage = (context.store.registers, context.store.disks, context.parts, context.free_space)
         for each in (*storage, self._attempts, context.endpoint.counters, context.liveness.clocks):
             yield from each.collect()
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))

@@ -3,33 +3,23 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-import msgspec
-
 from impl.model import DiskStatus
 from impl.node.context import NodeContext
+from impl.node.interface import MemberStatus
 from impl.node.topology import described
 
 
-class Member(msgspec.Struct, frozen=True):
-    """A node of the cluster as this one sees it."""
-
-    node_id: str
-    address: str
-    status: str
-    incarnation: int | None
-
-
-def members(context: NodeContext) -> Sequence[Member]:
+def members(context: NodeContext) -> Sequence[MemberStatus]:
     """All nodes of the cluster, including this one."""
     others = context.peers.statuses()
     nodes = [described(context.settings, each) for each in context.epochs.current.members if each.state != "removed"]
     seen = [(node, others.get(node.node_id) or context.liveness.status(node.node_id)) for node in nodes]
-    return [Member(node.node_id, str(node.advertise_addr), of.status, of.incarnation) for node, of in seen]
+    return [MemberStatus(node.node_id, str(node.advertise_addr), of.status, of.incarnation) for node, of in seen]
 
 
 def disks(context: NodeContext) -> Mapping[int, DiskStatus]:
     """The status of each disk of this node, by number."""
-    full = context.room.full
+    full = context.free_space.full
     return {disk: _of_disk(is_up, disk in full) for disk, is_up in context.store.disks.health.items()}
 
 

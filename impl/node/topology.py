@@ -1,4 +1,4 @@
-"""The cluster as one node sees it: who it is, the other nodes, and which of them hold which slot.
+"""The cluster as one node sees it: its identity, the other nodes, and which of them hold which slot.
 
 The addresses in a node's own configuration take precedence over those in the membership, so that a node may move.
 """
@@ -177,5 +177,5 @@ def _read(directory: Path, disk: Disk) -> Membership | None:
     except OSError as error:
         raise ConfigError(f"{directory / NAME}: cannot be read: {error.strerror}; check disks[].path") from None
     if xxhash.xxh3_64_digest(content[CHECKSUM_BYTES:]) != content[:CHECKSUM_BYTES]:
-        raise ConfigError(f"{directory / NAME}: has rotted; {replacement(directory)}")
+        raise ConfigError(f"{directory / NAME}: is corrupt; {replacement(directory)}")
     return wire.decode_membership(content[CHECKSUM_BYTES:])

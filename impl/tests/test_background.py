@@ -15,94 +15,94 @@ from impl.tests.moved import assert_moved
 WAIT_S = 20.0
 
 
-class Room:
-    """Fails in the given ways, one for each look, and then succeeds for good; `calls` records the calls."""
+class Work:
+    """Fails in the given ways, one for each pass, and then always succeeds; `calls` records the calls."""
 
     def __init__(self, *failures: BaseException) -> None:
         self._failures = list(failures)
         self.calls: list[str] = []
         self.is_content = asyncio.Event()
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         self.calls.append("look")
         if self._failures:
             raise self._failures.pop(0)
         self.is_content.set()
 
-    async def rest(self) -> None:
+    async def wait(self) -> None:
         self.calls.append("rest")
         await asyncio.sleep(0)
 
 
-async def kept(room: Room, *, waits_first: bool) -> BackgroundTask:
-    """Run a task until the room's looks succeed, and close it."""
-    looking = BackgroundTask("tidying", room.look, room.rest, waits_first=waits_first)
-    looking.start()
-    await asyncio.wait_for(room.is_content.wait(), WAIT_S)
-    await looking.close()
-    return looking
+async def kept(work: Work, *, waits_first: bool) -> BackgroundTask:
+    """Run a task until its passes succeed, and close it."""
+    running = BackgroundTask("tidying", work.run_pass, work.wait, waits_first=waits_first)
+    running.start()
+    await asyncio.wait_for(work.is_content.wait(), WAIT_S)
+    await running.close()
+    return running
 
 
 @pytest.mark.parametrize(("waits_first", "begins"), [(True, ["rest", "look"]), (False, ["look"])])
-def test_there_is_a_rest_before_each_look_but_perhaps_the_first(waits_first: bool, begins: list[str]) -> None:
-    async def story() -> list[str]:
-        room = Room(InternalError("for a while"))
-        await kept(room, waits_first=waits_first)
-        return room.calls
+def test_there_is_a_wait_before_each_pass_but_perhaps_the_first(waits_first: bool, begins: list[str]) -> None:
+    async def scenario() -> list[str]:
+        work = Work(InternalError("for a while"))
+        await kept(work, waits_first=waits_first)
+        return work.calls
 
-    calls = asyncio.run(story())
+    calls = asyncio.run(scenario())
     assert calls[: len(begins) + 2] == [*begins, "rest", "look"]
 
 
-def test_a_look_that_fails_is_counted_and_the_next_one_comes() -> None:
-    async def story() -> dict[str, float]:
-        looking = await kept(Room(InternalError("one"), InternalError("two")), waits_first=False)
-        assert looking.passes >= 1
-        assert_moved(Mock(collect=lambda: task_metrics([looking])), metrics.BACKGROUND_ERRORS)
-        return dict(counted(looking))
+def test_a_pass_that_fails_is_counted_and_the_next_one_comes() -> None:
+    async def scenario() -> dict[str, float]:
+        running = await kept(Work(InternalError("one"), InternalError("two")), waits_first=False)
+        assert running.passes >= 1
+        assert_moved(Mock(collect=lambda: task_metrics([running])), metrics.BACKGROUND_ERRORS)
+        return dict(counted(running))
 
-    assert asyncio.run(story())["amberio_background_errors_total"] == 2
+    assert asyncio.run(scenario())["amberio_background_errors_total"] == 2
 
 
 @pytest.mark.parametrize("failure", [ZeroDivisionError("a bug"), asyncio.CancelledError(), AssertionError()])
 def test_an_unexpected_error_is_reported_and_does_not_end_the_task(failure: BaseException) -> None:
     reported: list[Any] = []
 
-    async def story() -> BackgroundTask:
+    async def scenario() -> BackgroundTask:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context["exception"]))
-        return await kept(Room(failure), waits_first=False)
+        return await kept(Work(failure), waits_first=False)
 
-    looking = asyncio.run(story())
-    assert reported == [failure] and looking.errors == 1
+    running = asyncio.run(scenario())
+    assert reported == [failure] and running.errors == 1
 
 
 def test_a_rest_that_goes_wrong_does_not_end_the_keeping_either(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background, "FAILED_WAIT_S", 0.0)
 
-    async def story() -> None:
-        room, failures = Room(InternalError("for a while")), [ZeroDivisionError("a bug")]
+    async def scenario() -> None:
+        work, failures = Work(InternalError("for a while")), [ZeroDivisionError("a bug")]
 
-        async def rest() -> None:
+        async def wait() -> None:
             await asyncio.sleep(0)
             if failures:
                 raise failures.pop()
 
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
-        looking = BackgroundTask("tidying", room.look, rest, waits_first=False)
-        looking.start()
-        await asyncio.wait_for(room.is_content.wait(), WAIT_S)
-        await looking.close()
+        running = BackgroundTask("tidying", work.run_pass, wait, waits_first=False)
+        running.start()
+        await asyncio.wait_for(work.is_content.wait(), WAIT_S)
+        await running.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_look_that_does_not_let_itself_be_given_up_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pass_that_ignores_cancellation_does_not_block_the_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background, "CLOSE_S", 0.05)
 
-    async def story() -> None:
+    async def scenario() -> None:
         may_end, began = asyncio.Event(), asyncio.Event()
 
-        async def look() -> None:
+        async def run_pass() -> None:
             began.set()
             while not may_end.is_set():
                 try:
@@ -110,15 +110,15 @@ def test_a_look_that_does_not_let_itself_be_given_up_does_not_keep_the_node(monk
                 except asyncio.CancelledError:
                     continue
 
-        looking = BackgroundTask("stubborn", look, lambda: asyncio.sleep(WAIT_S), waits_first=False)
-        looking.start()
+        running = BackgroundTask("stubborn", run_pass, lambda: asyncio.sleep(WAIT_S), waits_first=False)
+        running.start()
         await began.wait()
         try:
-            await asyncio.wait_for(looking.close(), WAIT_S)
+            await asyncio.wait_for(running.close(), WAIT_S)
         finally:
             may_end.set()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def counted(*tasks: BackgroundTask) -> Iterator[tuple[str, float]]:

@@ -164,7 +164,7 @@ def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes
     assert [usage[name] for name in ("objects", "versions", "size_bytes", "upload_bytes")] == [1, 2, 101, 40]
 
 
-def test_an_upload_in_progress_keeps_its_room_while_the_bucket_is_measured(nodes: Nodes) -> None:
+def test_an_upload_in_progress_keeps_its_quota_while_the_bucket_is_measured(nodes: Nodes) -> None:
     nodes.request("PUT /slow")
     nodes.json("buckets", "quota", "slow", "--size", 150_000)
     head = f"PUT /slow/a HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer {token('AKIAROOT')}\r\n"

@@ -317,7 +317,7 @@ def test_each_command_of_a_dialog_does_what_its_button_does(
     console.inspect(f"dialog-{page}")
 
 
-def test_verify_shows_the_verdict_and_a_timeline(console: Console) -> None:
+def test_verify_shows_the_decision_and_a_timeline(console: Console) -> None:
     console.sign_in("verify")
     console.submit("Verify now")
     verdict = console.page.locator(".verdict:is(.good, .warn, .bad)").inner_text(timeout=600_000)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from impl.node.membership.kinds import KINDS, Kind
+from impl.node.membership.kinds import KINDS, DataKind
 from integration.support.cluster import read_files, running, wait_until
 from integration.support.logged import Logged
 from tracegen.backends.spawning import free_ports
@@ -126,7 +126,7 @@ def half(content: bytes) -> bytes:
 class Case(NamedTuple):
     """`store` puts a marker at `name`, which is then in so many `copies` among `files`, until they get `damage`."""
 
-    kinds: set[Kind]
+    kinds: set[DataKind]
     store: Callable[[Everything, str, bytes], None]
     name: str
     files: str

@@ -89,7 +89,7 @@ def test_by_contention(nodes: WatchedNodes) -> None:
         nodes.assert_moved(metrics.PATH_WAITS, by=lambda: list(pool.map(nodes.put, ["n1"] * 8, ["local/hot"] * 8)))
 
 
-def test_by_a_stranger_who_wants_a_link(nodes: WatchedNodes) -> None:
+def test_by_an_unauthenticated_link(nodes: WatchedNodes) -> None:
     nodes.ask("n1", "GET", TARGET, headers={"connection": "upgrade", "upgrade": "anything"})
     nodes.assert_moved(metrics.LINK_REFUSALS)
 
@@ -133,13 +133,13 @@ def test_by_an_archive_that_is_away(nodes: WatchedNodes) -> None:
     away.rename(nodes.archive)
 
 
-def test_by_parts_that_rot_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
+def test_by_parts_that_are_corrupt_or_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
     parts_of_new(nodes, "local/rots")[0].write_bytes(bytes(PART_BYTES))
     parts_of_new(nodes, "local/vanishes")[0].unlink()
     parts_of_new(nodes, "local/deleted")
     nodes.delete("n1", "local/deleted")
     nodes.assert_moved(
-        metrics.SCRUB_PARTS, metrics.SCRUB_BYTES, metrics.SCRUB_PLACE, metrics.SCRUB_CORRUPT, metrics.SCRUB_REPAIRED,
+        metrics.SCRUB_PARTS, metrics.SCRUB_BYTES, metrics.SCRUB_POSITION, metrics.SCRUB_CORRUPT, metrics.SCRUB_REPAIRED,
         metrics.PARTS_CORRUPT, metrics.GC_MISSING, metrics.GC_FETCHED, metrics.PARTS_COLLECTED,
         metrics.PARTS_COLLECTED_BYTES, metrics.TOMBSTONES_COLLECTED,
     )  # fmt: skip

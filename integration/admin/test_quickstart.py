@@ -87,12 +87,12 @@ def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell
         assert cluster.interrupt() == 0
         assert not any(Path(f"/proc/{node}").exists() for node in nodes)
     port = int(re.findall(r"127\.0\.0\.1:(\d+)", cluster.printed)[1])
-    with http.server.HTTPServer(("127.0.0.1", port), http.server.BaseHTTPRequestHandler) as stranger:
-        threading.Thread(target=stranger.serve_forever, daemon=True).start()
+    with http.server.HTTPServer(("127.0.0.1", port), http.server.BaseHTTPRequestHandler) as other_server:
+        threading.Thread(target=other_server.serve_forever, daemon=True).start()
         with quickstart(tmp_path / "data") as again:
             assert again.process.wait(60) == 2, "all, or none"
             assert f"n2.log: amberio: bind_addr 127.0.0.1:{port} is in use" in again.printed
-        stranger.shutdown()
+        other_server.shutdown()
 
 
 @pytest.mark.gate

@@ -15,7 +15,7 @@ from impl.archive.remote import RemoteArchive
 from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings
 from impl.model import Attributes, Head
 from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
-from impl.node.cache.tier import Tier
+from impl.node.cache.tier import ArchiveTier
 from impl.node.tests.test_importer import Cluster, importer_of
 from impl.s3_errors import InvalidBucketName
 from impl.services.rules.bucket import Tag, check_bucket_name
@@ -61,7 +61,7 @@ async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucke
     cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
     for key in keys:
         await of.archive.put(settings.key_of(key), key.encode())
-    importer = importer_of(cluster, Tier(of.archive, settings), 7, on_bucket)
+    importer = importer_of(cluster, ArchiveTier(of.archive, settings), 7, on_bucket)
     importer.start()
     while not importer.progress.is_done:  # noqa: ASYNC110
         await asyncio.sleep(0.001)
@@ -161,7 +161,7 @@ def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) 
         cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
         await of.archive.put(settings.key_of("photos/private"), b"body")
         moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
-        importer = importer_of(cluster, Tier(of.archive, settings), 7, is_bucket)
+        importer = importer_of(cluster, ArchiveTier(of.archive, settings), 7, is_bucket)
         importer.start()
         try:
             await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)

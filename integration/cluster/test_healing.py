@@ -117,19 +117,19 @@ def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(node
         assert time.monotonic() < deadline_s and not found["errors"], found
 
 
-def test_repair_says_what_is_behind_and_then_mends_it(apart: Nodes) -> None:
+def test_repair_says_what_is_behind_and_then_repairs_it(apart: Nodes) -> None:
     paths = change_without(apart, "n2", "apart", 10)
     apart.start("n2")
     behind = [path for number, path in enumerate(paths) if number % 5 != 4]
     before = [apart.record("n2", path) for path in paths]
     for path in paths:
-        looked = repair(apart, "n2", slot_of(path), source_node_id="n1", paths=[path], dry_run=True)
+        dry_run = repair(apart, "n2", slot_of(path), source_node_id="n1", paths=[path], dry_run=True)
         is_behind = path in behind
-        assert (looked.status, looked.json["repaired_objects"]) == (200, int(is_behind)), looked.body
+        assert (dry_run.status, dry_run.json["repaired_objects"]) == (200, int(is_behind)), dry_run.body
     assert [apart.record("n2", path) for path in paths] == before, "a dry run changes nothing"
     for path in paths:
-        mended = repair(apart, "n2", slot_of(path), source_node_id="n1").json
-        assert (mended["repaired_objects"], mended["errors"]) == (int(path in behind), 0)
+        repaired = repair(apart, "n2", slot_of(path), source_node_id="n1").json
+        assert (repaired["repaired_objects"], repaired["errors"]) == (int(path in behind), 0)
         again = repair(apart, "n2", slot_of(path), source_node_id="n1", paths=[path]).json
         assert (again["repaired_objects"], again["skipped_objects"]) == (0, 1)
     assert [apart.record("n2", path) for path in paths] == [apart.record("n1", path) for path in paths]

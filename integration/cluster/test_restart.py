@@ -258,7 +258,7 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
     idle.close()
 
 
-def test_the_traces_of_all_these_lives_are_whole_valid_and_name_only_causes_that_are_there(nodes: Nodes) -> None:
+def test_the_traces_of_all_these_incarnations_are_whole_valid_and_name_only_causes_that_are_there(nodes: Nodes) -> None:
     ids: set[str] = set()
     causes: set[str] = set()
     files = sorted((nodes.root / "traces").iterdir())

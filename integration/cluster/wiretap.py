@@ -26,7 +26,7 @@ class Wiretap:
         self.leased_reads = 0
         """Requests about a bucket, or another leased register. They and their answers are not among `frames`."""
         self._leased_ids: set[int] = set()
-        self._unanswered: dict[socket.socket, set[int]] = {}
+        self._pending: dict[socket.socket, set[int]] = {}
         """For both sockets of each connection, the ids of its requests that have no response yet."""
         self._counting = threading.Lock()
         self._target_port = target_port
@@ -41,9 +41,9 @@ class Wiretap:
         """Is all that the nodes have sent counted, and every request answered?"""
         with self._counting:
             unread = select.poll()
-            for source in self._unanswered:
+            for source in self._pending:
                 unread.register(source, select.POLLIN)
-            return not unread.poll(0) and not any(self._unanswered.values())
+            return not unread.poll(0) and not any(self._pending.values())
 
     def _accept(self) -> None:
         while True:
@@ -56,13 +56,13 @@ class Wiretap:
             except OSError:
                 near.close()  # the target is not listening yet; the dialling node will try again
                 continue
-            unanswered: set[int] = set()
+            pending: set[int] = set()
             with self._counting:
-                self._unanswered |= {near: unanswered, far: unanswered}
+                self._pending |= {near: pending, far: pending}
             for source, sink in ((near, far), (far, near)):
-                threading.Thread(target=self._pass_on, args=(source, sink, unanswered), daemon=True).start()
+                threading.Thread(target=self._pass_on, args=(source, sink, pending), daemon=True).start()
 
-    def _pass_on(self, source: socket.socket, sink: socket.socket, unanswered: set[int]) -> None:
+    def _pass_on(self, source: socket.socket, sink: socket.socket, pending: set[int]) -> None:
         handshake, rest = True, b""
         try:
             while source.recv(1, socket.MSG_PEEK):
@@ -72,17 +72,17 @@ class Wiretap:
                     if handshake and b"\r\n\r\n" in rest:
                         handshake, rest = False, rest.partition(b"\r\n\r\n")[2]
                     if not handshake:
-                        rest = self._count(rest, unanswered)
+                        rest = self._count(rest, pending)
                 sink.sendall(received)
         except OSError:
             pass
         finally:
             with self._counting:
                 for end in (source, sink):
-                    self._unanswered.pop(end, None)
+                    self._pending.pop(end, None)
                     end.close()
 
-    def _count(self, rest: bytes, unanswered: set[int]) -> bytes:
+    def _count(self, rest: bytes, pending: set[int]) -> bytes:
         while len(rest) >= RECORD.size:
             end = RECORD.size + RECORD.unpack_from(rest)[0]
             if len(rest) < end:
@@ -92,9 +92,9 @@ class Wiretap:
                 length, request_id, kind = HEADER.unpack_from(rest, at)
                 at += HEADER.size + length
                 if kind in REQUESTS:
-                    unanswered.add(request_id)
+                    pending.add(request_id)
                 elif kind in RESPONSES:
-                    unanswered.discard(request_id)
+                    pending.discard(request_id)
                 if kind in NAMES:
                     self._count_frame(NAMES[kind], request_id, rest[at - length : at])
             rest = rest[end:]

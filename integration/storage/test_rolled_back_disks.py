@@ -83,7 +83,7 @@ def test_an_acknowledged_write_outlives_the_rollback_of_a_replica_that_had_accep
         wait_until_caught_up(nodes, "n2")
         assert [nodes.get(node, "p").body for node in nodes.names] == [b"new"] * 3
         assert disk_generation(nodes, "n2") == 2
-        assert list(nodes.disk("n2").glob("registers.db.old-copy-*")), "what was put back is kept"
+        assert list(nodes.disk("n2").glob("registers.db.rolled-back-*")), "what was put back is kept"
 
 
 @pytest.mark.deep
@@ -109,7 +109,7 @@ def test_a_rolled_back_disk_is_recognised_though_it_lacks_only_the_last_write_be
             copy.rename(nodes.disk("n2"))
             nodes.start("n3")
             nodes.start("n2")
-            assert list(nodes.disk("n2").glob("registers.db.old-copy-*")), coordinator
+            assert list(nodes.disk("n2").glob("registers.db.rolled-back-*")), coordinator
             wait_until_caught_up(nodes, "n2")
             assert nodes.get("n2", "p").body == coordinator.encode()
 
@@ -128,7 +128,7 @@ def test_a_rolled_back_disk_beside_an_empty_disk_is_recognised(tmp_path: Path) -
         shutil.rmtree(nodes.disk("n2"))
         shutil.copytree(copy / "b", nodes.disk("n2") / "b")
         nodes.start("n2")
-        assert list((nodes.disk("n2") / "b").glob("registers.db.old-copy-*")), "it is quarantined"
+        assert list((nodes.disk("n2") / "b").glob("registers.db.rolled-back-*")), "it is quarantined"
         wait_until_caught_up(nodes, "n2")
         assert [disk_generation(nodes, "n2", disk) for disk in ("a", "b")] == [2, 2]
         nodes.kill("n1")
@@ -165,4 +165,4 @@ def test_a_whole_cluster_goes_on_from_copies_that_were_made_node_by_node(tmp_pat
         restored(nodes, "n1")
         refused = subprocess.run(nodes.command("n1"), capture_output=True, text=True, timeout=WAIT_S)
         assert refused.returncode == 2
-        assert "n1 was put back with --restored, but not n2, n3" in refused.stderr
+        assert "n1 was started with --restored, but not n2, n3" in refused.stderr

@@ -9,9 +9,9 @@ import msgspec
 from impl.api.s3.api import PATTERN
 from impl.api.s3.operations import OPERATIONS
 from impl.config.apis import ConsoleSettings
+from impl.node.tests.rig import SETTINGS
 from impl.server.main import node_environment
 from impl.server.server import Server
-from impl.server.tests.rig import SETTINGS
 
 BUCKET = "photos"
 KEY = "private/cat.jpg"

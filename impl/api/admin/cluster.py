@@ -16,7 +16,7 @@ from impl.api.http.exchange import UNKNOWN_LENGTH, Response
 from impl.environment import Clock
 from impl.model import ReplicaSet
 from impl.node.interface import Node
-from impl.node.membership.calls import Progress
+from impl.node.membership.calls import MoveProgress
 
 EVERY_S: Final = 2.0
 EVENTS_MAX: Final = 15
@@ -32,7 +32,7 @@ class ClusterAdmin:
         nodes: NodesAdmin,
         relay: Relay,
         clock: Clock,
-        ask_progress: Callable[[], Awaitable[Mapping[str, Progress]]],
+        ask_progress: Callable[[], Awaitable[Mapping[str, MoveProgress]]],
     ) -> None:
         self._ask_progress = ask_progress
         self._node = node
@@ -93,7 +93,7 @@ class ClusterAdmin:
         progress, now = await self._ask_progress(), self._node.membership()
         found = {}
         for member in now.members:
-            own, slots = progress.get(member.node, Progress()), now.receiving[member.node]
+            own, slots = progress.get(member.node, MoveProgress()), now.receiving[member.node]
             copied = (own.paths, own.size_bytes) if slots else (0, 0)
             found[member.node] = Moving(member.state, slots, *copied, own.notes)
         return found

@@ -14,8 +14,8 @@ from impl.errors import AmberioError, KeyUnavailable, NeverWritten
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.node.interface import ObjectNode
-from impl.node.membership.kinds import Tallies, Tally
-from impl.node.membership.ledger import Durability, Entry, Survives, tally
+from impl.node.membership.kinds import KindTotals, TotalsByKind
+from impl.node.membership.ledger import Durability, LedgerEntry, Survives, tally
 from impl.node.membership.moves import Moves
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.rotation import sealed_in, walk_sealed
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
 
 class Count(OfNode, frozen=True):
-    """With `mends`, objects are sent again to the replicas that lack a good copy."""
+    """With `repairs`, objects are sent again to the replicas that lack a good copy."""
 
-    mends: bool = False
+    repairs: bool = False
 
 
 class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,9 +44,9 @@ class ObjectDurability(msgspec.Struct, frozen=True):
     `kinds` has a tally for each kind of data that it depends on.
     """
 
-    copies: Entry | None
+    copies: LedgerEntry | None
     survives: Survives | None
-    kinds: Tallies
+    kinds: TotalsByKind
 
 
 class DurabilityAdmin:
@@ -64,7 +64,7 @@ class DurabilityAdmin:
     @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
     async def count(self, params: Count) -> Durability:
         """Have a node begin to verify all copies of every kind of stored data, unless it is doing so."""
-        return self._moves.count_copies(mends=params.mends, checks=(self._check_logs, self._check_keys))
+        return self._moves.count_copies(repairs=params.repairs, checks=(self._check_logs, self._check_keys))
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
     async def counted(self, params: OfNode) -> Durability:
@@ -75,7 +75,7 @@ class DurabilityAdmin:
     async def of_object(self, params: OfPath) -> ObjectDurability:
         """Verify all copies of one object, with all its versions, and its keys. Of a logged one, the whole log."""
         path, ledger = params.path, self._moves.ledger
-        kinds: Tallies = {"keys": Tally()}
+        kinds: TotalsByKind = {"keys": KindTotals()}
         entry = None
         if self._node.is_logged(path):
             await self._check_logs(kinds)
@@ -102,8 +102,8 @@ class DurabilityAdmin:
         if self._log is not None and (trouble := self._log.trouble()):
             yield trouble
 
-    async def _check_logs(self, kinds: Tallies) -> None:
-        logs = kinds["log"] = Tally()
+    async def _check_logs(self, kinds: TotalsByKind) -> None:
+        logs = kinds["log"] = KindTotals()
         try:
             if self._log is not None:
                 problems = (await self._log.drill.run(is_full=True)).problems
@@ -112,15 +112,15 @@ class DurabilityAdmin:
         except AmberioError as error:
             logs.add(is_unchecked=True, note=str(error))
 
-    async def _check_keys(self, kinds: Tallies) -> None:
-        keys = kinds["keys"] = Tally()
+    async def _check_keys(self, kinds: TotalsByKind) -> None:
+        keys = kinds["keys"] = KindTotals()
         try:
             async for path, name, value in walk_sealed(self._node):
                 await self._check_key(keys, path, name, value)
         except AmberioError as error:
             keys.add(is_unchecked=True, note=str(error))
 
-    async def _check_key(self, keys: Tally, path: str, name: str, value: str) -> None:
+    async def _check_key(self, keys: KindTotals, path: str, name: str, value: str) -> None:
         """Open a sealed attribute, as a read would."""
         try:
             if (envelope := envelope_of(((name, value),))) is None:

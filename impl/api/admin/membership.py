@@ -7,8 +7,8 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.errors import AmberioError
-from impl.node.membership.calls import Progress
-from impl.node.membership.changes import MembershipChange, PaceChange, Plan
+from impl.node.membership.calls import MoveProgress
+from impl.node.membership.changes import ChangePlan, MembershipChange, PaceChange
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Member, Pace
 
@@ -19,7 +19,7 @@ class MemberStatus(msgspec.Struct, frozen=True):
     member: Member
     slots: int
     receiving: int
-    progress: Progress | None
+    progress: MoveProgress | None
 
 
 class MembershipStatus(msgspec.Struct, frozen=True):
@@ -74,7 +74,7 @@ class MembershipAdmin:
         )
 
     @endpoint("POST", "/membership", "ChangeMembership")
-    async def change(self, params: MembershipChange) -> Plan:
+    async def change(self, params: MembershipChange) -> ChangePlan:
         """Add, remove or replace nodes, declare them dead, or change weights, racks or replication."""
         return await self._moves.changes.change(params)
 

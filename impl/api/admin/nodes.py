@@ -15,7 +15,7 @@ from impl.background import Job
 from impl.config.settings import Settings
 from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument
-from impl.node.interface import Healer, Node
+from impl.node.interface import HealerOperations, Node
 
 
 class Reloaded(msgspec.Struct, frozen=True):
@@ -61,7 +61,13 @@ class NodesAdmin(Job):
     """The operations, on this node."""
 
     def __init__(
-        self, node: Node, healer: Healer, drainable: Drainable, process: Process, settings: Settings, clock: Clock
+        self,
+        node: Node,
+        healer: HealerOperations,
+        drainable: Drainable,
+        process: Process,
+        settings: Settings,
+        clock: Clock,
     ) -> None:
         self._node = node
         self._healer = healer

@@ -16,7 +16,7 @@ from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
 from impl.errors import DigestMismatch, InvalidArgument, NeverWritten
 from impl.model import Ballot, Head, Register, head_digest, present, slot_of
-from impl.node.interface import Healer, Replica
+from impl.node.interface import HealerOperations, ReplicaOperations
 
 PREFIX: Final = "/internal/v1"
 PREFIXES_MAX: Final = 4096
@@ -90,7 +90,9 @@ class RepairResponse(msgspec.Struct, frozen=True):
 class InternalApi:
     """The internal API, on this node's own store."""
 
-    def __init__(self, replica: Replica, healer: Healer, nodes_only: NodesOnly, total_slots: int) -> None:
+    def __init__(
+        self, replica: ReplicaOperations, healer: HealerOperations, nodes_only: NodesOnly, total_slots: int
+    ) -> None:
         self._replica = replica
         self._healer = healer
         self._nodes_only = nodes_only

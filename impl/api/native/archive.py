@@ -12,7 +12,7 @@ from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.native.inputs import on_list, on_object
 from impl.errors import InvalidArgument
-from impl.node.interface import ArchiveOperations, Indexed, ObjectNode
+from impl.node.interface import ArchiveOperations, ArchiveRecord, ObjectNode
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1/archive"
@@ -112,7 +112,7 @@ class ArchiveApi:
         query = arguments.query_arguments(request.query)
         prefix = arguments.raw_prefix(query)
 
-        async def read_page(after: str | None, limit: int) -> Page[Indexed]:
+        async def read_page(after: str | None, limit: int) -> Page[ArchiveRecord]:
             rows, next_after = await self._operations.index(prefix, after, limit)
             return [(row.path, row.head, row) for row in rows], next_after
 
@@ -149,7 +149,7 @@ class ArchiveApi:
         )
 
 
-def _item(indexed: Indexed) -> IndexItem:
+def _item(indexed: ArchiveRecord) -> IndexItem:
     head = indexed.head
     ranges = []
     start = 0

@@ -10,7 +10,7 @@ from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import http_time
 from impl.model import NULL_VERSION, Head
-from impl.node.interface import Made, Written
+from impl.node.interface import WriteResult, Written
 from impl.s3_errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects.versions import NULL, version_text, why_full
 from impl.services.rules.bucket import Bucket
@@ -42,7 +42,7 @@ def headers_of_head(bucket: Bucket, head: Head) -> HeaderPairs:
     return (*_id(bucket, head.version), *(((MARKER, "true"),) if head.marker else ()), _generation(head.generation))
 
 
-def headers_of_write(bucket: Bucket, written: Made) -> HeaderPairs:
+def headers_of_write(bucket: Bucket, written: WriteResult) -> HeaderPairs:
     """The headers that describe the version that was written."""
     return (*_id(bucket, written.version), _generation(written.generation))
 

@@ -23,10 +23,8 @@ from impl.model import (
     slot_of,
 )
 from impl.node.coordinator import locks
-from impl.node.coordinator.lister import Objects
-from impl.node.interface import BodySource
+from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written
 from impl.protocol.change import Change, Condition, apply, is_attempt_of
-from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
@@ -34,33 +32,6 @@ from impl.summary import summary_of
 
 NOW_MS = 1_700_000_000_000
 PIECE_BYTES = 64 * 1024
-
-
-class Written(msgspec.Struct, frozen=True):
-    outcome: Outcome
-    slot: int
-    generation: int
-    etag: str | None
-    size_bytes: int
-    deleted: bool
-    committed_replicas: int
-    version: int = NULL_VERSION
-    marker: bool = False
-    is_id_taken: bool = False
-    updated_at_ms: int = 0
-    applied_at_ms: int = 0
-
-
-class Listing(msgspec.Struct, frozen=True):
-    items: list[tuple[str, Head]]
-    next_after: str | None
-
-
-class Member(msgspec.Struct, frozen=True):
-    node_id: str
-    address: str
-    status: str
-    incarnation: int | None
 
 
 class NodeDouble:
@@ -128,8 +99,8 @@ class NodeDouble:
     def membership(self) -> Membership:
         return founded([Site("n1", "n1")], (("n1",),), 1)
 
-    def members(self) -> Sequence[Member]:
-        return [Member("n1", "127.0.0.1:1", "healthy", 7), Member("n2", "127.0.0.1:2", "down", None)]
+    def members(self) -> Sequence[MemberStatus]:
+        return [MemberStatus("n1", "127.0.0.1:1", "healthy", 7), MemberStatus("n2", "127.0.0.1:2", "down", None)]
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         return slot_of(path), ReplicaSet(("n1", "n2", "n3"), 2)
@@ -285,9 +256,9 @@ class NodeDouble:
         finally:
             self.bodies_closed += 1
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
         page = await self.list(prefix, limit, after, False)
-        return Objects([summary_of(path, head) for path, head in page.items], page.next_after)
+        return ObjectListing([summary_of(path, head) for path, head in page.items], page.next_after)
 
     async def list(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False

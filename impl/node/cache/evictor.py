@@ -4,7 +4,7 @@ A part may go only if every use of it here is by a current version that may be e
 Evict). A part that an older version or an unfinished upload refers to stays: an upload that copied it needs it at
 another place than the archive has it. So does a part that is written, read or held in the meantime, as with the garbage
 collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
-A part that no head names may go if it caches an imported body; any other may belong to a write that is under way.
+A part that no head names may go if it caches an imported body; any other may belong to a write that is in progress.
 
 The archive is asked first whether it has the object: a record does not say of which archive it is, and the
 configuration may name another one by now.
@@ -13,7 +13,7 @@ The record of an upload's part may be in any slot, whatever slot the part is in.
 eviction everywhere: it may hold the one record that forbids it.
 
 Bounds: a pass holds the names of about `parts_batch` parts, and reads the registers in pages. If there are more parts,
-successive passes judge one range of slots after the other, and "least recently used" holds within each range.
+successive passes check one range of slots after the other, and "least recently used" holds within each range.
 """
 
 import asyncio
@@ -37,12 +37,12 @@ from impl.protocol.tiering import evict_after_ms, may_evict
 from impl.storage.uses import Part
 
 EVERY_S: Final = 1.0
-REST_FACTOR: Final = 10
-REST_MOST_S: Final = 30.0
-"""A look reads the size of every part. If it frees nothing, the next waits so many times as long, up to this."""
+BACKOFF_FACTOR: Final = 10
+BACKOFF_S_MAX: Final = 30.0
+"""A pass reads the size of every part. If it frees nothing, the next waits so many times as long, up to this."""
 LOW_MARK: Final = 0.9
 """Evict down to this share of the limit, so that not every new part triggers a pass."""
-PAGE_REST_S: Final = 0.005
+PAGE_PAUSE_S: Final = 0.005
 NOT_HELD: Final = "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
 
 log = structlog.get_logger(__name__)
@@ -84,13 +84,15 @@ class Evictor(Job):
         self._clock = context.clock
         self._measured_at: tuple[int, int] | None = None
         self._size_bytes = 0
-        self._rests_until_s = 0.0
+        self._paused_until_s = 0.0
         self._first_batch = 0
         self._evicted = 0
         self._evicted_bytes = 0
-        self.looks_for_transitioned = False
-        """Set it to have the next look evict what lifecycle rules have transitioned."""
-        self.tasks = (BackgroundTask("evicting", self.look_if_stored, every(context.clock, EVERY_S), waits_first=True),)
+        self.evicts_transitioned = False
+        """Set it to have the next pass evict what lifecycle rules have transitioned."""
+        self.tasks = (
+            BackgroundTask("evicting", self.run_pass_if_due, every(context.clock, EVERY_S), waits_first=True),
+        )
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the evictor, for Prometheus."""
@@ -98,23 +100,23 @@ class Evictor(Job):
         yield metrics.EVICTED_PARTS.of(self._evicted)
         yield metrics.EVICTED_BYTES.of(self._evicted_bytes)
 
-    async def look_if_stored(self) -> None:
-        """Run `look`, unless resting, or below the limit without new parts or slots. Raises InternalError."""
-        if self.looks_for_transitioned:
-            self.looks_for_transitioned = False
+    async def run_pass_if_due(self) -> None:
+        """Run `run_pass`, unless backing off, or below the limit without new parts or slots. Raises InternalError."""
+        if self.evicts_transitioned:
+            self.evicts_transitioned = False
             if sizes := await self._transitioned():
                 self._measured_at = None
                 await self._evict_among(sizes, sum(sizes.values()))
         now = self._parts.stored_bytes, self._topology.epoch
         began_s, evicted = self._clock.monotonic_s(), self._evicted
-        if began_s < self._rests_until_s or (now == self._measured_at and self._size_bytes <= self._above_bytes):
+        if began_s < self._paused_until_s or (now == self._measured_at and self._size_bytes <= self._above_bytes):
             return
         self._measured_at = now
-        await self.look()
+        await self.run_pass()
         if evicted == self._evicted:
-            self._rests_until_s = began_s + min(REST_FACTOR * (self._clock.monotonic_s() - began_s), REST_MOST_S)
+            self._paused_until_s = began_s + min(BACKOFF_FACTOR * (self._clock.monotonic_s() - began_s), BACKOFF_S_MAX)
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError, NoQuorum."""
         sizes = await self._measure()
         if self._size_bytes <= self._above_bytes:
@@ -134,7 +136,7 @@ class Evictor(Job):
                 if head and from_ms is not None and from_ms <= self._clock.now_ms():
                     gone = set(await self._parts.missing(slot, [ref.digest for ref in head.parts]))
                     sizes |= {(slot, ref.digest): ref.size_bytes for ref in head.parts if ref.digest not in gone}
-            await self._clock.sleep(PAGE_REST_S)
+            await self._clock.sleep(PAGE_PAUSE_S)
         return sizes
 
     async def _evict_among(self, sizes: dict[Part, int], too_many_bytes: int) -> None:
@@ -142,7 +144,7 @@ class Evictor(Job):
         candidates = {part: _Candidate(sizes[part], set()) for part in oldest_first}
         # from here on, any use of a candidate takes it off the list
         self._parts.uses.consider_evicting(oldest_first)
-        await self._judge(candidates)
+        await self._find_references(candidates)
         unnamed = {digest for (_, digest), candidate in candidates.items() if not candidate.paths}
         for path, digest in await self._store.queries.imported_among(unnamed) if unnamed else ():
             if cached := candidates.get((self._locate(path)[0], digest)):
@@ -170,7 +172,7 @@ class Evictor(Job):
         self._size_bytes = size_bytes
         return sizes
 
-    async def _judge(self, candidates: dict[Part, _Candidate]) -> None:
+    async def _find_references(self, candidates: dict[Part, _Candidate]) -> None:
         """Find the paths that refer to each candidate, and whether it may be evicted."""
         after: str | None = ""
         unreadable: set[int] = set()
@@ -188,9 +190,9 @@ class Evictor(Job):
                     candidates[part].may_go &= may_go
                 for part in _of_older(slot, register.head) & candidates.keys():
                     candidates[part].may_go = False
-            await self._clock.sleep(PAGE_REST_S)
+            await self._clock.sleep(PAGE_PAUSE_S)
         for (slot, _), candidate in candidates.items():
-            candidate.may_go &= slot not in unreadable  # a row that has rotted may name it, too
+            candidate.may_go &= slot not in unreadable  # a corrupt row may name it, too
 
     async def _evict(
         self, candidates: dict[Part, _Candidate], oldest_first: Sequence[Part], too_many_bytes: int

@@ -28,7 +28,7 @@ from impl.errors import (
     RangeNotSatisfiable,
 )
 from impl.model import ARCHIVED_ETAG, SYSTEM_START, Head, PartRef
-from impl.node.cache.tier import Reach, Tier
+from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
 from impl.node.parts.uploads import Source
 from impl.storage.parts import PartStore, sha256
 from impl.storage.queries import Queries
@@ -42,7 +42,7 @@ class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
     def __init__(
-        self, tier: Tier, queries: Queries, parts: PartStore, reach: Reach, advanced: AdvancedSettings
+        self, tier: ArchiveTier, queries: Queries, parts: PartStore, reach: ArchiveMonitor, advanced: AdvancedSettings
     ) -> None:
         self._advanced = advanced
         self._settings = tier.settings
@@ -59,12 +59,12 @@ class Fetcher(Collector):
         """A source for the parts of a path's current version; None if it has no parts or is never archived."""
         if path.startswith(SYSTEM_START) or not head.parts:
             return None
-        places: dict[str, int] = {}
+        offsets: dict[str, int] = {}
         offset = 0
         for ref in head.parts:
-            places.setdefault(ref.digest, offset)
+            offsets.setdefault(ref.digest, offset)
             offset += ref.size_bytes
-        return partial(self._part, path, places)
+        return partial(self._part, path, offsets)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the fetcher, for Prometheus."""
@@ -127,7 +127,7 @@ class Fetcher(Collector):
             await self._kept.put(slot, digest, chunks, verified=True)
             await self._queries.keep_imported_part(path, etag, first, digest)
         except AmberioError as error:
-            log.warning("what was read of an imported object is not kept", path=path, error=str(error))
+            log.warning("could not cache a part of an imported object", path=path, error=str(error))
         return b"".join(chunks)
 
     async def close(self) -> None:
@@ -136,10 +136,10 @@ class Fetcher(Collector):
             task.cancel()
         await asyncio.gather(*self._fetching.values(), return_exceptions=True)
 
-    async def _part(self, path: str, places: Mapping[str, int], ref: PartRef) -> bytes:
-        if ref.digest not in places:
+    async def _part(self, path: str, offsets: Mapping[str, int], ref: PartRef) -> bytes:
+        if ref.digest not in offsets:
             raise NotInArchive(f"part {ref.digest} is not of the current version of {path!r}")
-        offset = places[ref.digest]
+        offset = offsets[ref.digest]
         return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, ref, offset)
 
     async def _once(

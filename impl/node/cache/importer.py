@@ -18,10 +18,11 @@ from impl.background import BackgroundTask, Job
 from impl.config.tiers import ScanSettings
 from impl.errors import AmberioError, NotInArchive
 from impl.model import SYSTEM_START, Head, PathError, normalise_path
-from impl.node.cache.tier import Tier
+from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
+from impl.node.interface import SkippedKey
 from impl.protocol.change import Change, Condition
 
 PROGRESS_PATH: Final = SYSTEM_START + "import"
@@ -33,14 +34,7 @@ NEVER_WRITTEN: Final = Condition("generation_is", generation=0)
 log = structlog.get_logger(__name__)
 
 
-class LeftOut(msgspec.Struct, frozen=True):
-    """A key of the archive that no API can address, and why."""
-
-    key: str
-    reason: str
-
-
-class Progress(msgspec.Struct, frozen=True):
+class ImportProgress(msgspec.Struct, frozen=True):
     """Progress of the import: the archive's token for the next page, and the objects imported and skipped so far.
 
     `named` lists the first skipped keys, with reasons; the log has them all.
@@ -50,7 +44,7 @@ class Progress(msgspec.Struct, frozen=True):
     imported: int = 0
     left_out: int = 0
     is_done: bool = False
-    named: tuple[LeftOut, ...] = ()
+    named: tuple[SkippedKey, ...] = ()
 
 
 OnBucket = Callable[[str], Awaitable[bool]]
@@ -69,7 +63,7 @@ class Importer(Job):
     def __init__(
         self,
         context: NodeContext,
-        tier: Tier,
+        tier: ArchiveTier,
         reader: Reader,
         coordinator: Coordinator,
         *,
@@ -90,18 +84,18 @@ class Importer(Job):
         self._clock = context.clock
         self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
         self._buckets: dict[str, bool] = {}
-        self.progress = Progress(is_done=not scan.enabled)
+        self.progress = ImportProgress(is_done=not scan.enabled)
         self.trouble: str | None = None
         """Why the last attempt of this node to import a page failed."""
         self._on_bucket = on_bucket
-        self.tasks = (BackgroundTask("import", self._look, self._rest, waits_first=False),)
+        self.tasks = (BackgroundTask("import", self._run_pass, self._wait, waits_first=False),)
 
     def start(self) -> None:
         """Start importing, or waiting until another node has done it. The import resumes from the last page."""
         if not self.progress.is_done:
             super().start()
 
-    async def look_for(self, path: str) -> Head | None:
+    async def head_or_import(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet. Raises what Archive does."""
         was_done = self.progress.is_done  # before the read, which may miss what the last page imports
         head = await self._reader.head(path)
@@ -123,12 +117,12 @@ class Importer(Job):
             return False
         return bool((await self._archive.list(self._settings.key_of(prefix), None, 1)).objects)
 
-    async def _look(self) -> None:
+    async def _run_pass(self) -> None:
         """Import page after page while this node is responsible, from the recorded progress. Raises AmberioError."""
         while not self.progress.is_done:
             head = await self._reader.head(PROGRESS_PATH)
             if head is not None and head.body is not None:
-                self.progress = msgspec.json.decode(head.body, type=Progress)
+                self.progress = msgspec.json.decode(head.body, type=ImportProgress)
             group = self._locate(PROGRESS_PATH)[1]
             if self.progress.is_done:
                 break
@@ -143,7 +137,7 @@ class Importer(Job):
             self.trouble = None
         log.info("imported", objects=self.progress.imported, left_out=self.progress.left_out)
 
-    async def _rest(self) -> None:
+    async def _wait(self) -> None:
         if self.progress.is_done:
             await asyncio.get_running_loop().create_future()  # forever: there is nothing left to import
         await self._clock.sleep(AGAIN_S)
@@ -151,14 +145,14 @@ class Importer(Job):
     async def _import_page(self, generation: int) -> None:
         """Import the next page, then record the progress. If two nodes do so at once, its objects count once."""
         page = await self._archive.list(self._settings.key_prefix, self.progress.token, self._scan.page_size)
-        imported, left_out = 0, list[LeftOut]()
+        imported, left_out = 0, list[SkippedKey]()
         for done in await asyncio.gather(*map(self._import_listed, page.objects), return_exceptions=True):
             if isinstance(done, BaseException):
                 raise done
-            if isinstance(done, LeftOut):
+            if isinstance(done, SkippedKey):
                 left_out.append(done)
             imported += done is True
-        progress = Progress(
+        progress = ImportProgress(
             page.next_token,
             self.progress.imported + imported,
             self.progress.left_out + len(left_out),
@@ -181,7 +175,7 @@ class Importer(Job):
             self.progress = progress
             log.info("imported a page", objects=progress.imported, left_out=progress.left_out)
 
-    async def _import_listed(self, listed: ArchiveEntry) -> bool | LeftOut:
+    async def _import_listed(self, listed: ArchiveEntry) -> bool | SkippedKey:
         """Import one listed object; False if it no longer exists, or is reserved."""
         path = listed.key.removeprefix(self._settings.key_prefix)
         if path.startswith(self._reserved):
@@ -189,7 +183,7 @@ class Importer(Job):
         reason = await self._why_not(path)
         if reason is not None:
             log.warning("not imported", key=listed.key, reason=reason)
-            return LeftOut(listed.key, reason)
+            return SkippedKey(listed.key, reason)
         async with self._limit:
             try:
                 about = await self._archive.head(listed.key)

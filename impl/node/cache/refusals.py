@@ -1,6 +1,6 @@
-"""Sets aside heads that the archive refuses while it takes others, so that they do not block the queue.
+"""Quarantines heads that the archive refuses while it takes others, so that they do not block the queue.
 
-Heads that are set aside do not count as lag: a write that can never be shipped must not stop all others. They stay on
+Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
 the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
 as usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
 
@@ -30,8 +30,8 @@ from impl.errors import (
     PeerError,
 )
 from impl.model import Quarantine
-from impl.node.cache.shipper import Shipped, Shipper
-from impl.node.cache.tier import Tier
+from impl.node.cache.shipper import Shipper, ShipResult
+from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.protocol.messages import Refused
 from impl.protocol.tiering import on_quarantine
@@ -50,10 +50,10 @@ NEVER: Final = "no object has this etag"
 log = structlog.get_logger(__name__)
 
 
-class Refusals:
-    """Decides what one node sets aside, and retries or drops it."""
+class ArchiveQuarantine:
+    """Decides what one node quarantines, and retries or drops it."""
 
-    def __init__(self, context: NodeContext, tier: Tier, shipper: Shipper) -> None:
+    def __init__(self, context: NodeContext, tier: ArchiveTier, shipper: Shipper) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
@@ -67,12 +67,12 @@ class Refusals:
         self._failures: dict[str, int] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
-        """A head was not shipped. If waiting will not help, set it aside, and return True. Raises as `quarantined`."""
+        """A head was not shipped. If waiting will not help, quarantine it, and return True. Raises as `quarantined`."""
         if not await self._is_for_good(path, error):
             return False
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
         if await self.quarantined(path, generation, reason):
-            log.warning("set aside: the archive does not take it", path=path, reason=reason)
+            log.warning("quarantined: the archive rejects the object", path=path, reason=reason)
         return True
 
     async def _is_for_good(self, path: str, error: Exception) -> bool:
@@ -118,10 +118,10 @@ class Refusals:
         return committed.taken
 
     async def named(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        """The next `limit` paths that are set aside here, and why."""
+        """The next `limit` paths that are quarantined here, and why."""
         return await self._store.queries.quarantined(after, limit)
 
-    async def retry(self, path: str) -> Shipped:
+    async def retry(self, path: str) -> ShipResult:
         """Ship a path now. Raises what Shipper does, and NeverWritten."""
         shipped = await self._shipper.ship(path)
         if shipped is None or not shipped.generation:
@@ -129,13 +129,13 @@ class Refusals:
         return shipped
 
     async def drop(self, path: str) -> int:
-        """Give up archiving a path's head for good; returns its generation.
+        """Give up archiving a path's head permanently; returns its generation.
 
-        Raises NeverWritten if it is not set aside here, and what `quarantined` does.
+        Raises NeverWritten if it is not quarantined here, and what `quarantined` does.
         """
         register = await self._store.registers.read(path)
         if register.quarantined is None:
-            raise NeverWritten(f"{path!r} is not set aside on this node; GET /_/api/v1/archive names what is")
+            raise NeverWritten(f"{path!r} is not quarantined on this node; GET /_/api/v1/archive lists those that are")
         await self.quarantined(path, register.generation, register.quarantined.reason, is_dropped=True)
         return register.generation
 
@@ -150,15 +150,15 @@ class Refusals:
             after = page[-1][0]
 
     async def _is_over(self, path: str) -> bool:
-        """Retry a path that was set aside. False if the archive or the cluster is in trouble, so others must wait."""
+        """Retry a path that was quarantined. False if the archive or the cluster is in trouble, so others must wait."""
         try:
             await self._shipper.ship(path)
         except ArchiveError as error:
             return isinstance(error, ObjectRefused) or await self._takes_writes()
         except AmberioError as error:
             return not isinstance(error, OF_THE_CLUSTER)
-        except Exception:  # that may be why it was set aside, and must not block the paths after it
+        except Exception:  # that may be why it was quarantined, and must not block the paths after it
             log.exception("not shipped", path=path)
             return True
-        log.info("the archive takes what it had refused", path=path)
+        log.info("the archive accepted a quarantined object", path=path)
         return True

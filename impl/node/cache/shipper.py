@@ -1,8 +1,8 @@
 """Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Ship, Confirm.
 
 Any node may ship any path, and two may do so at once: a shipment replaces only what its sender saw in the archive, so
-one of the two is refused and looks again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides when
-to ship.
+one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
+when to ship.
 """
 
 import asyncio
@@ -19,31 +19,31 @@ from impl.config.tiers import no_key
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
 from impl.model import Head, present
 from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.tier import Tier
+from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
-from impl.node.coordinator.reader import Known, Reader
+from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.node.parts.uploads import Uploads
 from impl.protocol import events
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_finalize, on_invalidate, way_of
 from impl.storage.steps import Committed
 
-LOOKS_MAX: Final = 8
-"""How often one shipment looks at the archive, if others write there at the same time."""
+PROBES_MAX: Final = 8
+"""How often one shipment probes the archive, if others write there at the same time."""
 
 log = structlog.get_logger(__name__)
 
 
-class Shipped(msgspec.Struct, frozen=True):
+class ShipResult(msgspec.Struct, frozen=True):
     """The archive holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
 
     generation: int
     event: str
 
 
-class Looked(msgspec.Struct, frozen=True):
-    """A head, and what the archive held for it; `began_s` is that of `Known`."""
+class ProbeResult(msgspec.Struct, frozen=True):
+    """A head, and what the archive held for it; `began_s` is that of `ChosenHead`."""
 
     head: Head
     seen: Seen
@@ -59,7 +59,9 @@ class Looked(msgspec.Struct, frozen=True):
 class Shipper:
     """Ships for one node, one shipment at a time for each path."""
 
-    def __init__(self, context: NodeContext, tier: Tier, reader: Reader, uploads: Uploads, fetcher: Fetcher) -> None:
+    def __init__(
+        self, context: NodeContext, tier: ArchiveTier, reader: Reader, uploads: Uploads, fetcher: Fetcher
+    ) -> None:
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._cluster_id = context.topology.identity.cluster_id
@@ -76,7 +78,7 @@ class Shipper:
         self.objects = 0
         self.size_bytes = 0
 
-    async def ship(self, path: str, may_send: bool = True) -> Shipped | None:
+    async def ship(self, path: str, may_send: bool = True) -> ShipResult | None:
         """Make the archive hold the path's head; None if it does not, and `may_send` is false.
 
         Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
@@ -89,7 +91,7 @@ class Shipper:
         """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
         await self._reader.chosen_again(path)
 
-    async def through(self, path: str, known: Known) -> None:
+    async def through(self, path: str, known: ChosenHead) -> None:
         """Ship the head that a write has just chosen, before its client is answered.
 
         Raises what `ship` does.
@@ -114,13 +116,13 @@ class Shipper:
             known = await self._known(path)
             if known.head is None or known.head.generation != archived:
                 return None
-            looked = await self._look(path, known, known.head)
-            if looked is None:
+            probed = await self._probe(path, known, known.head)
+            if probed is None:
                 return None
             slot, _ = self._locate(path)
-            if not looked.is_held:
-                doubt = partial(on_invalidate, path=path, generation=archived, cause=looked.event)
-                await self._registers.apply(path, slot, doubt)
+            if not probed.is_held:
+                invalidate = partial(on_invalidate, path=path, generation=archived, cause=probed.event)
+                await self._registers.apply(path, slot, invalidate)
                 return False
             finalize = partial(
                 on_finalize,
@@ -128,7 +130,7 @@ class Shipper:
                 generation=archived,
                 waited_s=waited_s,
                 request_lifetime_s=self._settings.request_lifetime_s,
-                cause=looked.event,
+                cause=probed.event,
             )
             committed = await self._registers.apply(path, slot, finalize)
             if committed.taken:
@@ -139,35 +141,35 @@ class Shipper:
         """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
         return holds(head, as_ours(head, await self._seen(path)))
 
-    async def _ship(self, path: str, known: Known | None, may_send: bool) -> Shipped | None:
+    async def _ship(self, path: str, known: ChosenHead | None, may_send: bool) -> ShipResult | None:
         is_in_doubt = False
-        for _ in range(LOOKS_MAX):
+        for _ in range(PROBES_MAX):
             if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
                 known = await self._known(path)
             if known.head is None:
-                return Shipped(0, "")
+                return ShipResult(0, "")
             if known.head.is_imported:  # its body is there, and nowhere else
-                return Shipped(known.head.generation, "")
-            looked = await self._look(path, known, known.head)
+                return ShipResult(known.head.generation, "")
+            probed = await self._probe(path, known, known.head)
             known = None
-            if looked is None:
+            if probed is None:
                 continue
-            if looked.is_held:
-                return await self._confirm(path, looked.head.generation, "probe", looked.event)
+            if probed.is_held:
+                return await self._confirm(path, probed.head.generation, "probe", probed.event)
             if not may_send:
                 return None
             try:
-                return await self._send(path, looked)
+                return await self._send(path, probed)
             except ArchiveChanged:
                 pass
             except ArchiveUnavailable:
-                # perhaps only the answer was lost: look again
+                # perhaps only the answer was lost: probe again
                 if is_in_doubt:
                     raise
                 is_in_doubt = True
-        raise ArchiveUnavailable(f"{path!r} changes in the archive all the time; ask again")
+        raise ArchiveUnavailable(f"{path!r} keeps changing in the archive; try again")
 
-    async def _known(self, path: str) -> Known:
+    async def _known(self, path: str) -> ChosenHead:
         """The head of a path. A deletion that only this replica remembers would wait for the archive for ever."""
         known = await self._reader.known(path)
         if known.head is not None:
@@ -176,15 +178,15 @@ class Shipper:
         return await self._reader.chosen_again(path) if own is not None and own.deleted else known
 
     def _left_s(self, began_s: float) -> float:
-        """How long a head read at `began_s` may still be sent. Half a request life later, no request is left."""
+        """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
-    async def _look(self, path: str, known: Known, head: Head) -> Looked | None:
+    async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
         await self._registers.read(path)  # traces the register as this incarnation found it
         seen = await self._seen(path)
         if seen.generation > head.generation:
-            # read after the look: whatever the archive holds was chosen before
+            # read after the probe: whatever the archive holds was chosen before
             newest = await self._reader.known(path)
             if newest.head is None or newest.head.generation != head.generation:
                 return None
@@ -201,7 +203,7 @@ class Shipper:
                 found_etag=seen.etag,
             )
         )
-        return Looked(head, seen, event, known.began_s)
+        return ProbeResult(head, seen, event, known.began_s)
 
     async def _seen(self, path: str) -> Seen:
         if not self._settings.can_hold(path):
@@ -211,17 +213,17 @@ class Shipper:
         except NotInArchive:
             return NOTHING
 
-    async def _send(self, path: str, looked: Looked) -> Shipped:
-        head, seen = looked.head, looked.seen
+    async def _send(self, path: str, probed: ProbeResult) -> ShipResult:
+        head, seen = probed.head, probed.seen
         if not self._settings.can_hold(path):
             raise ObjectRefused(no_key(self._settings, path))
-        left_s = self._left_s(looked.began_s)
+        left_s = self._left_s(probed.began_s)
         if left_s <= 0:  # an expired timeout would still let the request start
             raise self._too_slow(path)
         ship = self._tracer.emit(
             events.Ship(
                 path=path,
-                cause=(looked.event,) if looked.event else (),
+                cause=(probed.event,) if probed.event else (),
                 generation=head.generation,
                 deleted=head.deleted,
                 etag=head.etag,
@@ -277,7 +279,7 @@ class Shipper:
         if trailer := labels.trailer(head):
             yield trailer
 
-    async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> Shipped:
+    async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> ShipResult:
         """Record, here and on the other replicas, that the archive holds a generation."""
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
@@ -285,7 +287,7 @@ class Shipper:
             committed = await self._registers.apply(path, slot, decide)
             if committed.taken:
                 self._report(path, committed)
-        return Shipped(generation, event)
+        return ShipResult(generation, event)
 
     def _report(self, path: str, committed: Committed) -> None:
         register = committed.register

@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
-class Tier:
+class ArchiveTier:
     """An archive, and the settings that say which paths go there, how soon, and under which keys."""
 
     archive: Archive
@@ -33,10 +33,10 @@ def key_of(settings: ArchiveSettings) -> str:
     return f"archive {settings.directory or ''}"
 
 
-class Reach:
+class ArchiveMonitor:
     """Whether the archive is reachable; `trouble` says why it does not answer, None if it does."""
 
-    def __init__(self, tier: Tier, records: NodeRecords, was_there: bool) -> None:
+    def __init__(self, tier: ArchiveTier, records: NodeRecords, was_there: bool) -> None:
         self.tier = tier
         self._settings = tier.settings
         self._archive = tier.archive
@@ -45,7 +45,7 @@ class Reach:
         self._has_responded = False
         self.trouble: str | None = None
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Probe the archive, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
         if self._has_responded and self.trouble is None:
             return
@@ -68,11 +68,13 @@ class Reach:
         self.trouble = str(error)
 
 
-async def open_tier(context: NodeContext) -> Reach:
+async def open_tier(context: NodeContext) -> ArchiveMonitor:
     """Open the configured archive. Raises ConfigError."""
     wanted, store, topology = context.settings.archive, context.store, context.topology
     was_there = bool(await store.records.counter(key_of(wanted)))
     if not was_there and (store.disks.behind or not topology.is_serving):  # only a founding node begins an archive
         await store.records.set_counter(key_of(wanted), 1)
         was_there = True
-    return Reach(Tier(await context.environment.open_archive(wanted, was_there), wanted), store.records, was_there)
+    return ArchiveMonitor(
+        ArchiveTier(await context.environment.open_archive(wanted, was_there), wanted), store.records, was_there
+    )

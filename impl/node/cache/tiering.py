@@ -7,14 +7,13 @@ import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Final
 
-import msgspec
 import structlog
 from prometheus_client import Metric
 
 from impl import metrics
 from impl.archive import labels
 from impl.background import BackgroundTask, Job, every
-from impl.config.tiers import Mode, no_key
+from impl.config.tiers import no_key
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
@@ -32,17 +31,18 @@ from impl.errors import (
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.evictor import Evictor
 from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.importer import Importer, LeftOut
-from impl.node.cache.refusals import Refusals
+from impl.node.cache.importer import Importer
+from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import PROBE_EVERY_S, Reach
+from impl.node.cache.tier import PROBE_EVERY_S, ArchiveMonitor
 from impl.node.cache.write_back import WriteBackScheduler
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.lister import Lister
-from impl.node.coordinator.reader import Known
+from impl.node.coordinator.reader import ChosenHead
+from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
-from impl.node.replica.records import Records
+from impl.node.replica.records import ArchiveRecords
 from impl.protocol.change import Change
 
 THROUGH_S: Final = 30.0
@@ -55,45 +55,17 @@ CLOSE_S: Final = 5.0
 log = structlog.get_logger(__name__)
 
 
-class Lag(msgspec.Struct, frozen=True):
-    """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
-
-    `quarantined` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
-    not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
-    first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
-    """
-
-    pending: int
-    pending_bytes: int
-    oldest_s: float
-    quarantined: int
-    shipping_failures: int
-    circuit: str
-    trouble: str | None
-    mode: Mode
-    is_import_done: bool
-    imported: int
-    left_out: int
-    not_imported: tuple[LeftOut, ...]
-    import_trouble: str | None
-
-
-class Indexed(msgspec.Struct, frozen=True):
-    """What this node has recorded about a path and its archive copy; `here` are the parts on its disk."""
-
-    path: str
-    head: Head
-    archived: int
-    is_finalized: bool
-    target: str
-    here: frozenset[str]
-
-
 class Tiering(Job):
     """The archive's part in the requests of one node."""
 
     def __init__(
-        self, context: NodeContext, reach: Reach, fetcher: Fetcher, shipper: Shipper, importer: Importer, lister: Lister
+        self,
+        context: NodeContext,
+        reach: ArchiveMonitor,
+        fetcher: Fetcher,
+        shipper: Shipper,
+        importer: Importer,
+        lister: Lister,
     ) -> None:
         tier, settings, clock = reach.tier, reach.tier.settings, context.clock
         self._settings = settings
@@ -102,9 +74,9 @@ class Tiering(Job):
         self._reach = reach
         self._fetcher = fetcher
         self.importer = importer
-        self.refusals = refusals = Refusals(context, tier, shipper)
+        self.refusals = refusals = ArchiveQuarantine(context, tier, shipper)
         self._write_back = write_back = WriteBackScheduler(
-            context, settings, shipper, refusals, Records(context), reach=reach
+            context, settings, shipper, refusals, ArchiveRecords(context), reach=reach
         )
         self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=shipper.is_held)
         self._queries = context.store.queries
@@ -113,7 +85,7 @@ class Tiering(Job):
         self._waiting: set[asyncio.Task[object]] = set()
         self.tasks = (
             BackgroundTask("shipping", write_back.ship_due, write_back.until_more, waits_first=False),
-            BackgroundTask("reaching the archive", reach.look, every(clock, PROBE_EVERY_S), waits_first=False),
+            BackgroundTask("reaching the archive", reach.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
             BackgroundTask(
                 "finalizing", write_back.finalize_due, every(clock, write_back.finalize_every_s), waits_first=True
@@ -138,7 +110,7 @@ class Tiering(Job):
             async with asyncio.timeout(CLOSE_S):
                 await self._archive.close()
         except TimeoutError:
-            log.warning("the archive does not answer; what was under way there is given up", waited_s=CLOSE_S)
+            log.warning("the archive does not respond; abandoning requests in progress", waited_s=CLOSE_S)
 
     def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
@@ -172,7 +144,7 @@ class Tiering(Job):
             async for piece in self._fetcher.imported(path, slot, head, start, end):
                 yield piece
         except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
-            now = await self.look_for(path)
+            now = await self.head_or_import(path)
             if now is not None and now.is_imported:
                 # a client would take the archive's 404 or 412 for the answer to its own request
                 raise ChecksumMismatch(
@@ -180,20 +152,21 @@ class Tiering(Job):
                 ) from error
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
 
-    async def look_for(self, path: str) -> Head | None:
+    async def head_or_import(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""
-        return await self.importer.look_for(path)
+        return await self.importer.head_or_import(path)
 
     async def before_change(self, path: str, change: Change) -> None:
         """Import the path's object first, if it has one: a precondition or a delete may depend on it."""
         if not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
-            await self.importer.look_for(path)
+            await self.importer.head_or_import(path)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
         """If the path's mode is write-through, return once the archive has what was written, or something newer.
 
         `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
-        is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and set aside.
+        is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and
+        quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
         # a change of an imported object's tags stays here, as its body is only in the archive
@@ -203,7 +176,7 @@ class Tiering(Job):
         is_again = chosen.outcome == "unchanged" and change.operation in ("delete", "mark")
         if chosen.outcome not in ("applied", "replayed") and not is_again:
             return
-        known = Known(head, chosen.ballot, chosen.event, began_s)
+        known = ChosenHead(head, chosen.ballot, chosen.event, began_s)
         await self._await_shipment(path, head, self._shipper.through(path, known))
 
     async def through_again(self, path: str, head: Head) -> None:
@@ -231,7 +204,7 @@ class Tiering(Job):
             ) from error
 
     async def _is_refused(self, path: str, generation: int, error: ArchiveRefused) -> bool:
-        """Does the archive refuse this object, and take others? Then it is set aside, here or by the archivist."""
+        """Does the archive refuse this object, and take others? Then it is quarantined, now or in a later pass."""
         try:
             return await self.refusals.refused(path, generation, error)
         except AmberioError:
@@ -240,7 +213,7 @@ class Tiering(Job):
     def _ended(self, task: asyncio.Task[object]) -> None:
         self._waiting.discard(task)
         if not task.cancelled():
-            task.exception()  # mark it as retrieved: the caller got it, and the archivist retries
+            task.exception()  # mark it as retrieved: the caller got it, and the write-back scheduler retries
 
     async def archive(self, path: str) -> tuple[int, str]:
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
@@ -256,13 +229,13 @@ class Tiering(Job):
 
         Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
         """
-        head = await self.look_for(path)
+        head = await self.head_or_import(path)
         if head is None or head.deleted or head.generation != generation:
             return False
         try:
             await self._fetcher.verify(path, head)
         except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
-            if await self.look_for(path) != head:
+            if await self.head_or_import(path) != head:
                 return False
             raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
         return True
@@ -285,9 +258,9 @@ class Tiering(Job):
 
     def evict_transitioned(self) -> None:
         """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
-        self._evictor.looks_for_transitioned = True
+        self._evictor.evicts_transitioned = True
 
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[Indexed], str | None]:
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[ArchiveRecord], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""
         rows = await self._queries.scan(prefix, after, limit)
         found = []
@@ -299,7 +272,7 @@ class Tiering(Job):
             missing = await self._parts.missing(self._locate(path)[0], digests) if digests else ()
             here = frozenset(digests) - frozenset(missing)
             target = self._settings.key_of(path)
-            found.append(Indexed(path, head, register.archived, register.is_finalized, target, here))
+            found.append(ArchiveRecord(path, head, register.archived, register.is_finalized, target, here))
         return found, rows.registers[-1][0] if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
@@ -338,6 +311,6 @@ class Tiering(Job):
         yield metrics.SHIPPED_BYTES.of(self._shipper.size_bytes)
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
         yield metrics.FINALIZED.of(self._write_back.finalized)
-        yield metrics.INVALIDATED.of(self._write_back.doubted)
+        yield metrics.INVALIDATED.of(self._write_back.invalidated)
         for each in filter(None, (self._fetcher, self._evictor, getattr(self._archive, "metrics", None))):
             yield from each.collect()

@@ -1,4 +1,4 @@
-"""Ships this node's unshipped registers to the archive in the background, then settles them.
+"""Ships this node's unshipped registers to the archive in the background, then finalizes them.
 
 The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
 live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
@@ -8,20 +8,19 @@ finally ship it themselves. Spec: Finalize, Invalidate.
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 import structlog
 
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
 from impl.model import NOTHING_AFTER, Unshipped
-from impl.node.cache.refusals import Refusals
+from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import Reach
+from impl.node.cache.tier import ArchiveMonitor
 from impl.node.context import NodeContext
-from impl.node.replica.records import Records
+from impl.node.replica.records import ArchiveRecords
 
 POLL_S: Final = 1.0
 """How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
@@ -43,10 +42,6 @@ lasted."""
 log = structlog.get_logger(__name__)
 
 
-class Liveness(Protocol):
-    def first_live(self, nodes: Sequence[str]) -> str | None: ...
-
-
 class _Again(NamedTuple):
     """When to retry a path, and the backoff that led to it."""
 
@@ -54,8 +49,8 @@ class _Again(NamedTuple):
     wait_s: float
 
 
-class Places(asyncio.Semaphore):
-    """A semaphore that knows how many of its places are taken."""
+class CountingSemaphore(asyncio.Semaphore):
+    """A semaphore that knows how many of its permits are taken."""
 
     def __init__(self, count: int) -> None:
         super().__init__(count)
@@ -67,17 +62,17 @@ class Places(asyncio.Semaphore):
 
 
 class WriteBackScheduler:
-    """Ships and settles for one node."""
+    """Ships and finalizes for one node."""
 
     def __init__(
         self,
         context: NodeContext,
         settings: ArchiveSettings,
         shipper: Shipper,
-        refusals: Refusals,
-        records: Records,
+        refusals: ArchiveQuarantine,
+        records: ArchiveRecords,
         *,
-        reach: Reach,
+        reach: ArchiveMonitor,
     ) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
@@ -90,7 +85,7 @@ class WriteBackScheduler:
         self._liveness = context.liveness
         self._clock = context.clock
         self._records = records
-        self._limit = Places(settings.ship_concurrency)
+        self._limit = CountingSemaphore(settings.ship_concurrency)
         self._shipping: dict[str, asyncio.Task[None]] = {}
         self._again: dict[str, _Again] = {}
         self._waits_since_s: dict[str, float] = {}
@@ -106,10 +101,10 @@ class WriteBackScheduler:
         self._is_left_over = context.store.registers.backlog.registers > 0
         self.failures = 0
         self.finalized = 0
-        self.doubted = 0
+        self.invalidated = 0
 
     async def close(self) -> None:
-        """Cancel shipments under way; another node, or this one after a restart, ships them."""
+        """Cancel shipments in progress; another node, or this one after a restart, ships them."""
         tasks = tuple(self._shipping.values())
         for task in tasks:
             task.cancel()
@@ -133,7 +128,7 @@ class WriteBackScheduler:
 
     @property
     def quarantined(self) -> int:
-        """Number of registers set aside here."""
+        """Number of registers quarantined here."""
         return self._store.registers.backlog.quarantined
 
     def check_free_space(self) -> None:
@@ -255,7 +250,7 @@ class WriteBackScheduler:
             try:
                 await self._failed(path, generation, error)
             except AmberioError as second:
-                log.warning("not set aside", path=path, error=str(second))
+                log.warning("could not quarantine", path=path, error=str(second))
         else:
             self._pause_s = 0.0
             self._refusals.shipped(path)
@@ -277,7 +272,7 @@ class WriteBackScheduler:
             self._unchosen_since[path] = generation, now_s
 
     async def _failed(self, path: str, generation: int, error: Exception) -> None:
-        """Set the head aside if it is the cause; otherwise pause all shipping, or back off for this path.
+        """Quarantine the head if it is the cause; otherwise pause all shipping, or back off for this path.
 
         Raises AmberioError.
         """
@@ -304,7 +299,7 @@ class WriteBackScheduler:
         self._paused_until_s = now_s + max(self._pause_s, min(after_s, PAUSE_MOST_S))
         log.warning("shipping pauses", error=str(error), pause_s=round(self._pause_s, 2))
 
-    # -- settling
+    # -- finalizing
 
     @property
     def finalize_every_s(self) -> float:
@@ -343,5 +338,5 @@ class WriteBackScheduler:
         if is_held:
             self.finalized += 1
         elif is_held is False:
-            self.doubted += 1
-            log.warning("the archive lost what it had; it is shipped again", path=path, generation=archived)
+            self.invalidated += 1
+            log.warning("object missing from the archive; shipping it again", path=path, generation=archived)

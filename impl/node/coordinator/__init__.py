@@ -1,1 +1,1 @@
-"""One client request from start to end: its coordinator, its quorum, its body, its list."""
+"""One client request from start to end: its coordinator, its quorum reads, and its lists."""

@@ -1,13 +1,21 @@
-"""A queue for each path, so that a node makes one attempt at a time and does not compete with itself over ballots."""
+"""The bookkeeping of attempts: whose turn it is, the promises held for the next one, and the wait for a quorum.
+
+Each path has a queue, so that a node makes one attempt at a time and does not compete with itself over ballots.
+
+Once a quorum has responded but disagrees, only the remaining replicas can decide. One of them may hang, so they have
+`last_s`, less the time for which they have been silent already. A node that hangs therefore delays the requests of a
+path once, and not at each attempt.
+"""
 
 import asyncio
 from collections import Counter, OrderedDict, deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.cluster.peers import Peers
 from impl.config.limits import AdvancedSettings
 from impl.errors import Overloaded
 from impl.protocol.proposer import Lease
@@ -96,3 +104,50 @@ class Leases:
 def _size_bytes(lease: Lease) -> int:
     head = next(iter(lease.states.values())).head
     return len(head.body) if head is not None and head.body is not None else 0
+
+
+class QuorumWait:
+    """The answers of `nodes` to one request; `decided` waits for the decision: did a quorum agree?"""
+
+    def __init__(self, peers: Peers, nodes: Iterable[str], quorum: int, last_s: float, responded: int = 0) -> None:
+        """`responded` is the number of replicas that have answered beforehand."""
+        self._peers = peers
+        self._waiting = set(nodes)
+        self._quorum = quorum
+        self._last_s = last_s
+        self._responded = responded
+        self._loop = asyncio.get_running_loop()
+        self._timers: list[asyncio.TimerHandle] = []
+        self._decision: asyncio.Future[bool] = self._loop.create_future()
+
+    def count(self, node: str, *, has_responded: bool, agreed: bool | None) -> None:
+        """Count a node's answer or failure; `agreed` is the decision if this decides it, else None."""
+        self._waiting.discard(node)
+        self._responded += has_responded  # a node that is down has not disagreed
+        if self._decision.done():
+            return
+        if agreed is not None:
+            self._decision.set_result(agreed)
+        elif has_responded and self._responded >= self._quorum:
+            self._give_up_after(self._left_s())
+
+    async def decided(self, seconds: float) -> bool:
+        """Wait for the decision, for up to `seconds`: requests to others time out, but not those to our own disk."""
+        if not self._decision.done():
+            self._give_up_after(seconds)
+        try:
+            return await self._decision
+        finally:
+            for timer in self._timers:
+                timer.cancel()
+
+    def _left_s(self) -> float:
+        """How long the replicas that could still decide it have left."""
+        return max((self._last_s - self._peers.silent_s(node) for node in self._waiting), default=0.0)
+
+    def _give_up_after(self, seconds: float) -> None:
+        self._timers.append(self._loop.call_later(max(0.0, seconds), self._give_up))
+
+    def _give_up(self) -> None:
+        if not self._decision.done():
+            self._decision.set_result(False)

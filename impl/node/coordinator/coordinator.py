@@ -13,8 +13,7 @@ import msgspec
 from impl.errors import AmberioError, ChecksumMismatch, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
 from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
 from impl.node.context import NodeContext
-from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases
-from impl.node.coordinator.deciding import Deciding
+from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
@@ -177,7 +176,7 @@ class Coordinator:
             if own.promised > ballot:
                 raise _Lost(own.promised)
             if self._clock.monotonic_s() >= operation.deadline_s:
-                raise NotReady("it is not stored here: the disk is full, or a part cannot be had")
+                raise NotReady("it is not stored here: the disk is full, or a part cannot be fetched")
             self._check_epoch(operation)
             await self._clock.sleep(self._timing.backoff_first_s)
         self._check_epoch(operation)
@@ -202,7 +201,7 @@ class Coordinator:
         if others:
             states = await self._prepare(operation, ballot, is_lost=True)
         elif operation.change.operation == "read":
-            raise ChecksumMismatch(f"the only copy of {path!r} has rotted; write it anew, or delete it")
+            raise ChecksumMismatch(f"the only copy of {path!r} is corrupt; write it again, or delete it")
         else:  # there is nobody to ask, and a write need not wait for ever
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
         decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
@@ -380,7 +379,7 @@ class Coordinator:
         self.metrics.rounds[type(request)] += 1
         # our own replica may have taken the step already, and may suffice
         is_decided = len(tally.taken) >= tally.needed
-        deciding = Deciding(self._peers, nodes, tally.needed, self._timing.last_s, len(tally.taken))
+        deciding = QuorumWait(self._peers, nodes, tally.needed, self._timing.last_s, len(tally.taken))
 
         def count(node: str, reply: Reply | AmberioError) -> None:
             reached = tally.add(node, reply)

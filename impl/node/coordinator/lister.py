@@ -4,7 +4,7 @@ A path is listed as a quorum of its replicas reports it. If they disagree, it is
 shows every write acknowledged before it began. A page is traced as it was answered (`node.py`).
 
 A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
-head. A digest of the page would be shorter, but one concurrent write would spoil it for all paths.
+head. A digest of the page would be shorter, but one concurrent write would invalidate it for all paths.
 Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
 For S3's lists, summaries stand in for the heads, at every node (impl/summary.py).
 
@@ -30,6 +30,7 @@ from impl.errors import AmberioError, NoQuorum
 from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
+from impl.node.interface import Listing, ObjectListing
 from impl.node.replica.replica import refuse_if_behind, respond_to_scan
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
@@ -47,33 +48,14 @@ DEVIATIONS: Final = 4
 """By how many standard deviations a node is asked for more than its share of a page."""
 
 
-class Listing(msgspec.Struct, frozen=True):
-    """A page, in the order of the paths' UTF-8 bytes; `next_after` is None on the last one.
-
-    `scans` has the trace events of the answers that it was merged from.
-    """
-
-    items: list[tuple[str, Head]]
-    next_after: str | None
-    scans: tuple[str, ...] = ()
-
-
-class Objects(msgspec.Struct, frozen=True):
-    """A `Listing` of objects, of which there is only what S3's lists show."""
-
-    items: list[Summary]
-    next_after: str | None
-    scans: tuple[str, ...] = ()
-
-
 def listed_bytes(head: Head) -> int:
     """The memory that a head takes in a page."""
     return sum(map(content_bytes, head.versions))
 
 
-def summarised(page: Listing) -> Objects:
+def summarised(page: Listing) -> ObjectListing:
     """The same page; it must have no deleted paths."""
-    return Objects([summary_of(path, head) for path, head in page.items], page.next_after, page.scans)
+    return ObjectListing([summary_of(path, head) for path, head in page.items], page.next_after, page.scans)
 
 
 class _Page(msgspec.Struct, frozen=True):
@@ -141,7 +123,7 @@ class Lister:
         """
         return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
 
-    async def objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+    async def objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
         """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
         may_be_alike = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
         scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
@@ -151,7 +133,7 @@ class Lister:
         if items is None:
             return summarised(await self._merge(scan, (epoch, pages)))
         scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
-        return Objects(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
+        return ObjectListing(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
 
     def _packed_alike(self, pages: dict[str, _Page]) -> list[Summary] | None:
         """This node's objects, if all answers are packed, and have the same ballots (spec: MayList)."""
@@ -172,7 +154,7 @@ class Lister:
         while True:
             scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
             epoch, pages = first or (self._fence.epoch, await self._scan(scan, by_share=after == begin))
-            responses, first = {node: self._answer(node, page) for node, page in pages.items()}, None
+            responses, first = {node: self._response_of(node, page) for node, page in pages.items()}, None
             merged = tuple(response.event for response in responses.values() if response.event)
             scan_limit = max(scan_limit, min(4 * scan_limit, self.advanced.list_page_paths))
             horizon = min(
@@ -188,11 +170,11 @@ class Lister:
                 paths = paths[: bisect_right(paths, horizon.decode())]
             if not prefix:
                 paths = [path for path in paths if not path.startswith(SYSTEM_START)]
-            settled = await self._settle(paths, responses)
+            resolved = await self._resolve(paths, responses)
             if epoch != self._fence.epoch:
                 continue
             scans += merged
-            for path, head in settled:
+            for path, head in resolved:
                 if head is not None and (include_deleted or not head.deleted or (with_older and head.version_ids)):
                     items.append((path, head))
             if len(items) > limit:
@@ -258,7 +240,7 @@ class Lister:
             return node, error
         return node, _Page(scan, rows)
 
-    def _answer(self, node: str, page: _Page) -> _Response:
+    def _response_of(self, node: str, page: _Page) -> _Response:
         scan, rows = page.scan, unpacked(page.rows)
         until = rows.end.encode() if rows.has_more else None
         if node not in self._has_only_own:
@@ -273,32 +255,32 @@ class Lister:
         deletions = [row for row in rows.deletions if node in self._locate(row[0])[1].nodes]
         return msgspec.structs.replace(rows, registers=registers, deletions=deletions)
 
-    def _suffices(self, answers: dict[str, _Page]) -> bool:
+    def _suffices(self, responses: dict[str, _Page]) -> bool:
         """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
-        if sum(node not in answers for node in self._nodes) <= self._any_may_miss:
-            return True  # without a look at each of perhaps a thousand sets
-        return all(group.is_quorum(answers) for group in self._replica_sets)
+        if sum(node not in responses for node in self._nodes) <= self._any_may_miss:
+            return True  # without checking each of perhaps a thousand sets
+        return all(group.is_quorum(responses) for group in self._replica_sets)
 
-    async def _take_deletions(self, answers: dict[str, _Response], horizon: bytes | None) -> set[str]:
+    async def _take_deletions(self, responses: dict[str, _Response], horizon: bytes | None) -> set[str]:
         """The paths whose deletion is chosen, as a quorum reports it alike.
 
-        Other deletions are added to the registers, to be settled like any disagreement. A node that did not report a
+        Other deletions are added to the registers, to be finalized like any disagreement. A node that did not report a
         deletion that others did may have skipped it, and is asked whether it has the same.
         """
         reports = Counter(
             deletion
-            for response in answers.values()
+            for response in responses.values()
             for deletion in response.deletions
             if horizon is None or deletion[0].encode() <= horizon
         )
-        doubtful = {deletion for deletion, count in reports.items() if count < self._quorum}
-        if doubtful:
-            missing = {node: sorted(doubtful.difference(response.deletions)) for node, response in answers.items()}
+        uncertain = {deletion for deletion, count in reports.items() if count < self._quorum}
+        if uncertain:
+            missing = {node: sorted(uncertain.difference(response.deletions)) for node, response in responses.items()}
             calls = [self._having(node, deletions) for node, deletions in missing.items() if deletions]
             for having in await asyncio.gather(*calls):
                 reports.update(having)
         chosen = {path for (path, _), count in reports.items() if count >= self._quorum}
-        for response in answers.values():
+        for response in responses.values():
             response.registers.update((path, Register(at, at)) for path, at in response.deletions if path not in chosen)
         return chosen
 
@@ -316,47 +298,47 @@ class Lister:
         without = set(lacking)
         return [deletion for deletion in deletions if deletion[0] not in without]
 
-    async def _settle(self, paths: list[str], answers: dict[str, _Response]) -> list[tuple[str, Head | None]]:
-        heads = _alike(answers.values(), self._quorum)
-        unsettled = self._agree([path for path in paths if path not in heads], answers, heads)
-        if unsettled:
-            nodes = answers if len(unsettled) <= self.advanced.read_concurrency else self._nodes
-            await self._fill_in(unsettled, answers, nodes)
-            unsettled = self._agree(unsettled, answers, heads)
-        for first in range(0, len(unsettled), self.advanced.read_concurrency):
-            batch = unsettled[first : first + self.advanced.read_concurrency]
+    async def _resolve(self, paths: list[str], responses: dict[str, _Response]) -> list[tuple[str, Head | None]]:
+        heads = _alike(responses.values(), self._quorum)
+        unresolved = self._agree([path for path in paths if path not in heads], responses, heads)
+        if unresolved:
+            nodes = responses if len(unresolved) <= self.advanced.read_concurrency else self._nodes
+            await self._fill_in(unresolved, responses, nodes)
+            unresolved = self._agree(unresolved, responses, heads)
+        for first in range(0, len(unresolved), self.advanced.read_concurrency):
+            batch = unresolved[first : first + self.advanced.read_concurrency]
             heads.update(zip(batch, await asyncio.gather(*(self._reader.head(path) for path in batch)), strict=True))
         return [(path, heads[path]) for path in paths if path in heads]
 
-    def _agree(self, paths: list[str], answers: dict[str, _Response], heads: dict[str, Head | None]) -> list[str]:
+    def _agree(self, paths: list[str], responses: dict[str, _Response], heads: dict[str, Head | None]) -> list[str]:
         """Put into `heads` what a quorum of a path's replicas agrees on; returns the paths without agreement."""
-        unsettled = []
+        unresolved = []
         for path in paths:
-            agreed, head = _agreed(self._locate(path)[1], path, answers)
+            agreed, head = _agreed(self._locate(path)[1], path, responses)
             if agreed:
                 heads[path] = head
             else:
-                unsettled.append(path)
-        return unsettled
+                unresolved.append(path)
+        return unresolved
 
-    async def _fill_in(self, paths: list[str], answers: dict[str, _Response], nodes: Collection[str]) -> None:
+    async def _fill_in(self, paths: list[str], responses: dict[str, _Response], nodes: Collection[str]) -> None:
         """Ask those of the nodes that have not reported some of these paths what they have there.
 
         Nodes that fail are not counted.
         """
         for node in nodes:
-            answers.setdefault(node, _Response({}, [], None, is_complete=False))
+            responses.setdefault(node, _Response({}, [], None, is_complete=False))
         missing: dict[str, list[str]] = {}
         for path in paths:
             for node in self._locate(path)[1].nodes:
-                if node in answers and not answers[node].is_complete and path not in answers[node].registers:
+                if node in responses and not responses[node].is_complete and path not in responses[node].registers:
                     missing.setdefault(node, []).append(path)
         pages = await asyncio.gather(*(self._at(node, paths) for node, paths in missing.items()))
         for (node, paths), rows in zip(missing.items(), pages, strict=True):
             found = dict(rows.registers)
             if not rows.has_more:
                 found = {path: found.get(path, Register()) for path in paths}
-            answers[node].registers.update(found)
+            responses[node].registers.update(found)
 
     async def _at(self, node: str, paths: list[str]) -> Rows:
         try:
@@ -377,26 +359,26 @@ def _likely_most(paths: int, share: float) -> int:
     return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
 
 
-def _alike(answers: Collection[_Response], quorum: int) -> dict[str, Head | None]:
+def _alike(responses: Collection[_Response], quorum: int) -> dict[str, Head | None]:
     """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
 
     Only the answers of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
     """
-    first = max(answers, key=lambda answer: len(answer.registers))
+    first = max(responses, key=lambda response: len(response.registers))
     found: Iterable[tuple[str, Register]]
-    if sum(each.ballots == first.ballots for each in answers) >= quorum:
+    if sum(each.ballots == first.ballots for each in responses) >= quorum:
         found = first.registers.items()
     else:
-        votes = Counter(chain.from_iterable(answer.ballots.items() for answer in answers))
-        rows = chain.from_iterable(answer.registers.items() for answer in answers)
+        votes = Counter(chain.from_iterable(response.ballots.items() for response in responses))
+        rows = chain.from_iterable(response.registers.items() for response in responses)
         found = ((path, register) for path, register in rows if votes[path, register.accepted] >= quorum)
     return {path: register.head for path, register in found if register.head and not register.head.deleted}
 
 
-def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Response]) -> tuple[bool, Head | None]:
+def _agreed(group: ReplicaSet, path: str, responses: dict[str, _Response]) -> tuple[bool, Head | None]:
     tally = read_tally(group)
     for node in group.nodes:
-        response = answers.get(node)
+        response = responses.get(node)
         if response is None:
             continue
         register = response.registers.get(path)

@@ -32,6 +32,6 @@ def refusal(path: str, change: Change, lock: ObjectLock) -> AmberioError:
     if lock.hold == "ON" and not change.keeps_version:
         return Locked(f"{start} is under a legal hold")
     if not change.makes and not change.clearance.time_ms:
-        return NoQuorum(f"too few nodes have reported their time to judge the retention of {path!r}; try again")
+        return NoQuorum(f"too few nodes have reported their time to check the retention of {path!r}; try again")
     until = datetime.fromtimestamp(lock.until_ms // 1000, UTC)
     return Locked(f"{start} is retained in {lock.mode} mode until {until:%Y-%m-%d %H:%M:%S} UTC")

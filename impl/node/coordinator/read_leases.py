@@ -17,20 +17,20 @@ from impl.config.limits import AdvancedSettings
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Head
-from impl.node.coordinator.reader import Known
+from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.messages import LEASE_S
 
 RENEW_AFTER_S: Final = LEASE_S / 2
 
 
-LeaseReader = Callable[[str], Awaitable[Known]]
+LeaseReader = Callable[[str], Awaitable[ChosenHead]]
 """A quorum read that asks for a lease."""
 
 
 class _Lease(msgspec.Struct):
     """The result of a read, and the wall clock from before it."""
 
-    known: Known
+    known: ChosenHead
     began_ms: int
     is_renewed: bool = False
 

@@ -12,8 +12,8 @@ import msgspec
 from impl.errors import AmberioError
 from impl.model import Ballot, Head, ReplicaSet, present
 from impl.node.context import NodeContext
+from impl.node.coordinator.attempts import QuorumWait
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.coordinator.deciding import Deciding
 from impl.node.replica.replica import Replica
 from impl.protocol import events
 from impl.protocol.acceptor import known
@@ -29,7 +29,7 @@ OnBehind = Callable[[str, str, str, Ballot], None]
 """Takes a stale replica, the path, a replica that has the chosen head, and its ballot."""
 
 
-class Known(msgspec.Struct, frozen=True):
+class ChosenHead(msgspec.Struct, frozen=True):
     """A head, the ballot at which it was chosen, and the trace event that says so ("" without tracing).
 
     `began_s` is when the read or write that found it began: no newer head had been chosen by then.
@@ -63,7 +63,7 @@ class Reader:
         """The head of a path; None if it was never written, or its deletion is forgotten. Raises NoQuorum."""
         return (await self.known(path)).head
 
-    async def known(self, path: str, *, with_lease: bool = False) -> Known:
+    async def known(self, path: str, *, with_lease: bool = False) -> ChosenHead:
         """The head of a path, and how it is known; raises NoQuorum if too few replicas answer."""
         began_s, holder = self._clock.monotonic_s(), self._node_id if with_lease else ""
         _, group = self._locate(path)
@@ -84,15 +84,15 @@ class Reader:
         if whole is None:
             return await self._full_round(path, began_s)
         is_granted = bool(holder) and all(state.is_granted for state in agreeing.values())
-        return Known(present(whole.head), accepted, event, began_s, is_granted)
+        return ChosenHead(present(whole.head), accepted, event, began_s, is_granted)
 
-    async def chosen_again(self, path: str) -> Known:
+    async def chosen_again(self, path: str) -> ChosenHead:
         """Like `known`, but by a full round, which also replaces what only a minority holds."""
         return await self._full_round(path, self._clock.monotonic_s())
 
-    async def _full_round(self, path: str, began_s: float) -> Known:
+    async def _full_round(self, path: str, began_s: float) -> ChosenHead:
         chosen = await self._coordinator.run(path, READ)
-        return Known(present(chosen.result.head), chosen.ballot, chosen.event, began_s)
+        return ChosenHead(present(chosen.result.head), chosen.ballot, chosen.event, began_s)
 
     async def _ask(self, path: str, group: ReplicaSet, read: str, holder: str) -> ReadTally:
         """Ask all replicas once, and wait until they have decided, or cannot in time.
@@ -101,7 +101,7 @@ class Reader:
         """
         epoch = self._fence.epoch
         tally = read_tally(group)
-        deciding = Deciding(self._peers, group.nodes, group.read_quorum, self._timing.last_s)
+        deciding = QuorumWait(self._peers, group.nodes, group.read_quorum, self._timing.last_s)
         early: list[tuple[str, Reply | AmberioError]] = []
 
         def count(node: str, reply: Reply | AmberioError) -> None:

@@ -7,8 +7,8 @@ from impl.protocol.stripe_events import Task
 from impl.protocol.striping import Copy
 
 
-class Ask(msgspec.Struct, frozen=True, array_like=True):
-    """A stripe that a call is about. With a `task`, the asker relies on the answer; `cause` is its trace event.
+class StripeQuery(msgspec.Struct, frozen=True, array_like=True):
+    """A stripe that a call is about. With a `task`, the sender relies on the response; `cause` is its trace event.
 
     `indexes` are the shards in question, if not all.
     """
@@ -20,21 +20,21 @@ class Ask(msgspec.Struct, frozen=True, array_like=True):
     indexes: tuple[int, ...] = ()
 
 
-class Found(msgspec.Struct, frozen=True, array_like=True):
+class FoundShards(msgspec.Struct, frozen=True, array_like=True):
     """The shards of a stripe that a node has, and its trace event for saying so."""
 
     indexes: tuple[int, ...]
     event: str = ""
 
 
-class Listed(msgspec.Struct, frozen=True, array_like=True):
+class ShardListing(msgspec.Struct, frozen=True, array_like=True):
     """The slot and name of each shard, and the slots whose disk is out of service."""
 
     names: list[tuple[int, str]]
     failed: list[int]
 
 
-class Report(msgspec.Struct, frozen=True):
+class RepairReport(msgspec.Struct, frozen=True):
     """A finished pass of repair over `slots`, begun in `epoch`. `left` stripes were not whole at their homes by then.
 
     `silent` are the nodes that did not say what they hold.
@@ -46,31 +46,31 @@ class Report(msgspec.Struct, frozen=True):
     silent: tuple[str, ...] = ()
 
 
-class _Call(msgspec.Struct, frozen=True, tag=True):
+class _ShardCall(msgspec.Struct, frozen=True, tag=True):
     pass
 
 
-class FindShards(_Call, frozen=True):
-    """Answered with a `Found` for each ask. With `verifies`, the holder reads the shards, and compares digests."""
+class FindShards(_ShardCall, frozen=True):
+    """Answered with a `FoundShards` for each query. With `verifies`, the holder checks the shards' digests."""
 
-    asks: list[Ask]
+    asks: list[StripeQuery]
     verifies: bool = False
 
 
-class ListShards(_Call, frozen=True):
-    """Answered with `Listed`."""
+class ListShards(_ShardCall, frozen=True):
+    """Answered with `ShardListing`."""
 
     slots: tuple[int, ...]
 
 
-class DenyStripes(_Call, frozen=True):
+class DenyStripes(_ShardCall, frozen=True):
     """Answered by a replica in `epoch`: for each ask, its trace event if it has no use for the stripe, else None."""
 
-    asks: list[Ask]
+    asks: list[StripeQuery]
     epoch: int
 
 
-class RetireShard(_Call, frozen=True):
+class RetireShard(_ShardCall, frozen=True):
     """Answered with whether the holder has deleted its copy, having verified all of `target`."""
 
     slot: int
@@ -79,8 +79,8 @@ class RetireShard(_Call, frozen=True):
     target: tuple[Copy, ...]
 
 
-class GetReport(_Call, frozen=True):
-    """Answered with the latest `Report`."""
+class GetReport(_ShardCall, frozen=True):
+    """Answered with the latest `RepairReport`."""
 
 
-Call = FindShards | ListShards | DenyStripes | RetireShard | GetReport
+ShardCall = FindShards | ListShards | DenyStripes | RetireShard | GetReport

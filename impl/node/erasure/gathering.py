@@ -12,7 +12,7 @@ from impl.bodies import shard
 from impl.bodies.shard import Shard
 from impl.errors import AmberioError, ChecksumMismatch, NeverWritten, NoQuorum
 from impl.model import PartRef
-from impl.node.erasure.calls import Ask, FindShards, Found
+from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.holders import Holders
 from impl.protocol.striping import Copy, sources
 
@@ -107,7 +107,9 @@ class Gathering:
 
     async def _find(self, node: str) -> None:
         try:
-            (found,) = await self._holders.ask(node, FindShards([Ask(self._slot, self._stripe)]), list[Found])
+            (found,) = await self._holders.ask(
+                node, FindShards([StripeQuery(self._slot, self._stripe)]), list[FoundShards]
+            )
         except AmberioError as error:
             self._failures.append(error)
         else:

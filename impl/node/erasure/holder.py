@@ -7,27 +7,54 @@ change only on the event loop.
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
 from typing import Final, NamedTuple
 
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
 from impl.bodies import shard
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
 from impl.model import PartRef
 from impl.node.context import NodeContext
-from impl.node.erasure.calls import Ask, Found, Listed
-from impl.node.erasure.totals import Totals
+from impl.node.erasure.calls import FoundShards, ShardListing, StripeQuery
 from impl.protocol import stripe_events as events
 
 UNREADABLE_MAX: Final = 100_000
+
+
+class StripeTotals(Collector):
+    """`shards` counts by what happened to them here, `stripes` by what this node did with them."""
+
+    def __init__(self) -> None:
+        self.shards = Counter(dict.fromkeys(("stored", "read", "scrubbed", "corrupt", "collected", "retired"), 0))
+        self.stripes = Counter(
+            dict.fromkeys(("written", "replicated", "read", "decoded", "hedged", "repaired", "converted"), 0)
+        )
+        self.stored_bytes = 0
+        self.repair_read_bytes = 0
+        self.repaired_bytes = 0
+        self.damaged = 0
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of striping, for Prometheus."""
+        yield metrics.SHARDS.by({(what,): count for what, count in self.shards.items()})
+        yield metrics.SHARDS_STORED_BYTES.of(self.stored_bytes)
+        yield metrics.STRIPES.by({(what,): count for what, count in self.stripes.items()})
+        yield metrics.STRIPES_DAMAGED.of(self.damaged)
+        yield metrics.REPAIR_READ_BYTES.of(self.repair_read_bytes)
+        yield metrics.REPAIR_WRITTEN_BYTES.of(self.repaired_bytes)
+
 
 Key = tuple[int, str]
 """A shard's slot and name."""
 
 
-class Mark(NamedTuple):
-    """The wish of a task to delete a file, and its trace event."""
+class GcMark(NamedTuple):
+    """A task's intent to delete a file, and its trace event."""
 
     key: Key
     task: events.Task
@@ -40,10 +67,10 @@ def causes(*ids: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(each for each in ids if each))
 
 
-class Holder:
+class ShardHolder:
     """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
 
-    def __init__(self, context: NodeContext, totals: Totals) -> None:
+    def __init__(self, context: NodeContext, totals: StripeTotals) -> None:
         self._advanced = context.settings.advanced
         self._topology = context.topology
         self._files = context.shards
@@ -55,7 +82,7 @@ class Holder:
         self._relied_on: Counter[Key] = Counter()
         self._deleting: dict[Key, asyncio.Task[bool]] = {}
         self._unreadable: set[Key] = set()
-        self.marks: dict[Key, Mark] = {}
+        self.marks: dict[Key, GcMark] = {}
         self.damaged: dict[tuple[int, PartRef], None] = {}
         """The stripes, with their slots, that the repairer should check soon."""
 
@@ -109,7 +136,7 @@ class Holder:
         if found := shard.named(name):
             self.on_damage(slot, found[0])
 
-    async def find(self, asks: Sequence[Ask], *, verifies: bool) -> list[Found]:
+    async def find(self, asks: Sequence[StripeQuery], *, verifies: bool) -> list[FoundShards]:
         """Which shards of these stripes are here, and would survive a power cut. All asks are of one slot."""
         slot = asks[0].slot
         self._check_disk(slot)
@@ -124,34 +151,34 @@ class Holder:
                 here = {name for name in sorted(here) if await self._is_good(slot, name)}
             here = {name for name in here if (slot, name) not in self._unreadable}
             found = [tuple(at for name, at in each.items() if name in here) for each in asked]
-            return [Found(at, self._trace_found(ask, at, verifies)) for ask, at in zip(asks, found, strict=True)]
+            return [FoundShards(at, self._trace_found(ask, at, verifies)) for ask, at in zip(asks, found, strict=True)]
 
-    async def listed(self, slots: Sequence[int]) -> Listed:
+    async def listed(self, slots: Sequence[int]) -> ShardListing:
         """All files among the shards of these slots, also those of interrupted writes."""
         failed = [slot for slot in slots if not self._health.is_serving(slot)]
-        return Listed(await self._files.names([slot for slot in slots if slot not in failed]), failed)
+        return ShardListing(await self._files.names([slot for slot in slots if slot not in failed]), failed)
 
-    async def readable(self, slots: Sequence[int]) -> Listed:
+    async def readable(self, slots: Sequence[int]) -> ShardListing:
         """The same without those that could not be read, which repair must take for missing."""
         listed = await self.listed(slots)
-        return Listed([key for key in listed.names if key not in self._unreadable], listed.failed)
+        return ShardListing([key for key in listed.names if key not in self._unreadable], listed.failed)
 
-    def mark(self, key: Key) -> Mark | None:
+    def mark(self, key: Key) -> GcMark | None:
         """Mark a file for a new task; None while it is relied on."""
         if key in self._relied_on or key in self._deleting:
             return None
         task, event = self.new_task(), ""
         if found := shard.named(key[1]):
             event = self._tracer.emit(events.MarkShard(stripe=traced(key[0], found[0]), task=task, index=found[1]))
-        self.marks[key] = Mark(key, task, event, self._clock.monotonic_s())
+        self.marks[key] = GcMark(key, task, event, self._clock.monotonic_s())
         return self.marks[key]
 
-    def unmark(self, mark: Mark) -> None:
+    def unmark(self, mark: GcMark) -> None:
         """Remove a mark, if it is still there."""
         if self.marks.get(mark.key) is mark:
             del self.marks[mark.key]
 
-    async def delete(self, mark: Mark, event: events.StripeEvent | None) -> bool:
+    async def delete(self, mark: GcMark, event: events.StripeEvent | None) -> bool:
         """Delete a file and trace the event, if the mark is still there; True if so."""
         self._check_disk(mark.key[0])
         if self.marks.get(mark.key) is not mark:
@@ -186,7 +213,7 @@ class Holder:
             return False
         return True
 
-    def _trace_found(self, ask: Ask, indexes: tuple[int, ...], is_verified: bool) -> str:
+    def _trace_found(self, ask: StripeQuery, indexes: tuple[int, ...], is_verified: bool) -> str:
         if ask.task is None or not indexes or not self._tracer.enabled:
             return ""
         kind = events.VerifyShards if is_verified else events.FindShards
@@ -198,13 +225,13 @@ class Holder:
             raise DiskFailed(f"{self._topology.node_id} has no disk in service for slot {slot}")
 
 
-def _all_names(ask: Ask) -> dict[str, int]:
+def _all_names(ask: StripeQuery) -> dict[str, int]:
     """The name and index of each shard that is asked for; none that another node has made up."""
     indexes = ask.indexes or range(shard.code_of(ask.stripe).width)
     return {name: at for at in indexes if shard.NAME.fullmatch(name := shard.name_of(ask.stripe, at))}
 
 
-def _among(asks: Sequence[Ask], files: Sequence[Key]) -> list[dict[str, int]]:
+def _among(asks: Sequence[StripeQuery], files: Sequence[Key]) -> list[dict[str, int]]:
     """The same for many stripes, and only of the files that there are."""
     here: dict[PartRef, dict[str, int]] = defaultdict(dict)
     for _, name in files:

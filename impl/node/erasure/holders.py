@@ -13,8 +13,8 @@ from impl.errors import AmberioError, ChecksumMismatch, PeerError
 from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure import calls
-from impl.node.erasure.calls import Ask, Call, FindShards, Found
-from impl.node.erasure.holder import Holder
+from impl.node.erasure.calls import FindShards, FoundShards, ShardCall, StripeQuery
+from impl.node.erasure.holder import ShardHolder
 from impl.protocol.stripe_events import Task
 from impl.protocol.striping import Copy
 
@@ -29,7 +29,9 @@ Seen = dict[Copy, str]
 class Holders:
     """Sends calls to holders; `respond` handles those to this node."""
 
-    def __init__(self, context: NodeContext, own: Holder, respond: Callable[[Call], Awaitable[object]]) -> None:
+    def __init__(
+        self, context: NodeContext, own: ShardHolder, respond: Callable[[ShardCall], Awaitable[object]]
+    ) -> None:
         self.own = own
         self._topology = context.topology
         self._node_id = context.topology.node_id
@@ -69,7 +71,7 @@ class Holders:
             self._peers.distrust(node, str(error))
             raise PeerError(f"{node} has the shard {copy[1]}, but it was altered on the way") from error
 
-    async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
+    async def ask(self, node: str, call: ShardCall, result: type[Result]) -> Result:
         """Raises AmberioError."""
         if node == self._node_id:
             return cast(Result, await self._respond(call))
@@ -83,7 +85,7 @@ class Holders:
         except msgspec.DecodeError as error:
             raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
 
-    async def ask_all(self, nodes: Iterable[str], call: Call, result: type[Result]) -> dict[str, Result]:
+    async def ask_all(self, nodes: Iterable[str], call: ShardCall, result: type[Result]) -> dict[str, Result]:
         """The answers of those nodes that are up, and give one."""
         up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
         responses = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
@@ -91,7 +93,7 @@ class Holders:
 
     async def survey(self, slot: int, stripe: PartRef, *, verifies: bool = False) -> dict[str, tuple[int, ...]]:
         """The shards of a stripe on each node that answers."""
-        responses = await self.ask_all(self.nodes, FindShards([Ask(slot, stripe)], verifies), list[Found])
+        responses = await self.ask_all(self.nodes, FindShards([StripeQuery(slot, stripe)], verifies), list[FoundShards])
         return {node: found.indexes for node, (found,) in responses.items()}
 
 

@@ -10,7 +10,7 @@ from impl.protocol.placement import Site, homes
 from impl.protocol.striping import is_durable
 
 
-class Layout(NamedTuple):
+class StripeLayout(NamedTuple):
     """The node of each shard, and the failure domain of each node: its rack, if the code can bear to lose one."""
 
     nodes: tuple[str, ...]
@@ -25,7 +25,7 @@ class Homes:
         self._epochs = epochs
         self._settings = settings
         self._members = epochs.current.members
-        self._layouts: dict[tuple[int, Code], Layout] = {}
+        self._layouts: dict[tuple[int, Code], StripeLayout] = {}
 
     @property
     def active(self) -> int:
@@ -39,7 +39,7 @@ class Homes:
             return None
         return code if self.of(slot, code).is_durable else None
 
-    def of(self, slot: int, code: Code) -> Layout:
+    def of(self, slot: int, code: Code) -> StripeLayout:
         """Where the shards of a slot's stripes belong."""
         members = self._epochs.current.members
         if members is not self._members:
@@ -49,5 +49,5 @@ class Homes:
             nodes, racks = homes(slot, sites, code.width), {each.node: each.rack for each in members}
             whole = [(node, index) for index, node in enumerate(nodes)]
             domain = racks.__getitem__ if is_durable(code, whole, racks.__getitem__) else str
-            self._layouts[slot, code] = Layout(nodes, domain, is_durable(code, whole))
+            self._layouts[slot, code] = StripeLayout(nodes, domain, is_durable(code, whole))
         return self._layouts[slot, code]

@@ -16,7 +16,7 @@ from impl.bodies import shard
 from impl.errors import AmberioError, ChecksumMismatch, NotReady
 from impl.model import PartRef
 from impl.node.context import NodeContext
-from impl.node.erasure.calls import Ask, FindShards, Found
+from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.gathering import HEDGE_S
 from impl.node.erasure.holder import causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen, or_error
@@ -26,14 +26,14 @@ from impl.node.parts.uploads import Source
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
 
-PAGE_REST_S: Final = 0.005
+PAGE_PAUSE_S: Final = 0.005
 
 log = structlog.get_logger(__name__)
 Named = tuple[int, PartRef]
 """A stripe, and its slot."""
 
 
-class Names:
+class StripePinning:
     """The stripes that this node's heads name, or are about to."""
 
     def __init__(self, context: NodeContext, holders: Holders, homes: Homes, stripes: Stripes) -> None:
@@ -50,20 +50,22 @@ class Names:
         self._walks: dict[object, set[Named]] = {}
 
     @contextmanager
-    def pinned(self, slot: int, stripes: Sequence[PartRef]) -> Iterator[list[Ask]]:
+    def pinned(self, slot: int, stripes: Sequence[PartRef]) -> Iterator[list[StripeQuery]]:
         """Pin stripes; yields what `admit` asks about each."""
         task, pins = self._holders.own.new_task(), Counter((slot, stripe) for stripe in stripes)
         self.pins += pins
         for needed in self._walks.values():
             needed.update(pins)
         try:
-            yield [Ask(slot, stripe, task, self._trace(events.PinStripe, slot, stripe, task)) for stripe in stripes]
+            yield [
+                StripeQuery(slot, stripe, task, self._trace(events.PinStripe, slot, stripe, task)) for stripe in stripes
+            ]
         finally:
             self.pins -= pins
             for stripe in stripes:
                 self._trace(events.UnpinStripe, slot, stripe, task)
 
-    async def admit(self, asks: Sequence[Ask], source: Source | None, *, may_be_lost: bool) -> None:
+    async def admit(self, asks: Sequence[StripeQuery], source: Source | None, *, may_be_lost: bool) -> None:
         """Return once these pinned stripes were found decodable, if need be by way of `source`. Raises NotReady.
 
         With `may_be_lost`, a stripe that no node can give any more is not required.
@@ -81,14 +83,14 @@ class Names:
                 if await self._undecodable([ask]):
                     raise NotReady(f"too few nodes have confirmed their shards of part {ask.stripe.digest}")
 
-    def name(self, ask: Ask) -> None:
+    def name(self, ask: StripeQuery) -> None:
         """Trace that the head is accepted now."""
         self._trace(events.NameStripe, ask.slot, ask.stripe, ask.task)
 
-    async def deny(self, asks: Sequence[Ask], epoch: int) -> list[str | None]:
+    async def deny(self, asks: Sequence[StripeQuery], epoch: int) -> list[str | None]:
         """For each stripe, a trace event if no head here names it or is about to, else None.
 
-        Raises NotReady unless this node is in that epoch, and knows that its disks are not old copies.
+        Raises NotReady unless this node is in that epoch, and knows that its disks are not rolled-back disks.
         """
         self._check_able(epoch)
         asked, walk = {(ask.slot, ask.stripe) for ask in asks}, object()
@@ -111,7 +113,7 @@ class Names:
         ]
 
     async def _named(self) -> AsyncIterator[tuple[int, list[PartRef] | None]]:
-        """The slot and the stripes of each head here; None for a row that has rotted, and may name any."""
+        """The slot and the stripes of each head here; None for a corrupt row, and may name any."""
         after: str | None = ""
         while after is not None:
             page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
@@ -120,7 +122,7 @@ class Names:
                 yield self._topology.locate(row.path)[0], None
             for _, slot, register in page.registers:
                 yield slot, stripes_of(register.head)
-            await self._clock.sleep(PAGE_REST_S)
+            await self._clock.sleep(PAGE_PAUSE_S)
 
     def _knows(self, slot: int) -> bool:
         is_replica = self._topology.node_id in self._topology.groups[slot].nodes
@@ -130,12 +132,12 @@ class Names:
         if self._topology.epoch != epoch or not self._marks.is_confirmed:
             raise NotReady("the membership has changed, or this node has only just started")
 
-    async def _undecodable(self, asks: Sequence[Ask]) -> list[Ask]:
+    async def _undecodable(self, asks: Sequence[StripeQuery]) -> list[StripeQuery]:
         """Ask the homes, and all other nodes if that is slow or not enough; returns as soon as all are decodable."""
         seen: list[Seen] = [{} for _ in asks]
 
         async def find(node: str) -> None:
-            response = await or_error(self._holders.ask(node, FindShards(list(asks)), list[Found]))
+            response = await or_error(self._holders.ask(node, FindShards(list(asks)), list[FoundShards]))
             for copies, found in zip(seen, response, strict=True) if isinstance(response, list) else ():
                 copies.update({(node, index): found.event for index in found.indexes})
 

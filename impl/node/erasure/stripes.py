@@ -1,7 +1,7 @@
 """Writes and reads one stripe. Spec: StoreStripe.
 
 A write is done once its shards would survive the loss of any one failure domain; the others follow, or are repaired.
-A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be had in time.
+A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be fetched in time.
 """
 
 import asyncio
@@ -15,10 +15,9 @@ from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMi
 from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.gathering import HEDGE_S, Gathering
-from impl.node.erasure.holder import causes, shape, traced
+from impl.node.erasure.holder import StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.totals import Totals
 from impl.node.parts.spreading import Lanes
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_durable
@@ -27,7 +26,7 @@ from impl.protocol.striping import Copy, is_durable
 class Stripes:
     """The stripes that this node writes and reads."""
 
-    def __init__(self, context: NodeContext, holders: Holders, homes: Homes, totals: Totals) -> None:
+    def __init__(self, context: NodeContext, holders: Holders, homes: Homes, totals: StripeTotals) -> None:
         self.code_of = homes.code_of
         self.lanes = Lanes(context.timing.part_s, context.settings.advanced)
         self._holders = holders

@@ -1,13 +1,13 @@
 """Deletes parts that no head refers to, and fetches parts that a head refers to but that are missing here.
 
-Each node judges its own disk by its own registers. That is enough, as no replica accepts a head without having all of
-its parts (naming.py): the parts of a chosen head are on every disk whose replica accepted it, and none of these deletes
-them, as its own registers refer to them. A replica that is behind may delete parts that others refer to; it fetches
-them again before it catches up.
+Each node checks its own disk by its own registers. That is enough, as no replica accepts a head without having all of
+its parts (part_pinning.py): the parts of a chosen head are on every disk whose replica accepted it, and none of these
+deletes them, as its own registers refer to them. A replica that is behind may delete parts that others refer to; it
+fetches them again before it catches up.
 
 What makes it safe:
 
-- *A part is stored again, read or held while it is judged* (reused by another upload, or by a head that is being
+- *A part is stored again, read or held while it is checked* (reused by another upload, or by a head that is being
   written): any such use takes it off the list of unused parts. Only parts on the list are deleted, and both happen
   under one lock (impl/storage/uses.py). A part enters the list when it is seen unused, and is deleted only after a
   later pass. So the registers were read again after it entered, and it was not used since.
@@ -25,9 +25,9 @@ What makes it safe:
 - *A crash at any point*: a file exists or it does not, and a power cut may bring one back; nothing else is durable
   here.
 - *A read in progress* of an object that is overwritten has the grace period to finish.
-- *A row that has rotted* may name any part of its slot, so all of these stay until it is recovered. Without another
+- *A corrupt row* may name any part of its slot, so all of these stay until it is recovered. Without another
   replica, an operator has to see to that.
-- *A disk that has failed*, of several, no longer says what its registers refer to, so its parts are not judged, nor
+- *A disk that has failed*, of several, no longer says what its registers refer to, so its parts are not checked, nor
   deleted if it fails during a pass.
 
 Bounds: a pass holds about `parts_batch` names, reads the registers in pages, and pauses between them.
@@ -55,7 +55,7 @@ FULL_GRACE_S: Final = 600.0
 arrive."""
 FULL_EVERY_S: Final = 60.0
 """The longest interval between passes while a disk is full."""
-PAGE_REST_S: Final = 0.01
+PAGE_PAUSE_S: Final = 0.01
 
 log = structlog.get_logger(__name__)
 
@@ -82,7 +82,7 @@ EndUploads = Callable[[], Awaitable[None]]
 class GarbageCollector(Job):
     """Reduces the parts on one node's disk to those that its heads refer to.
 
-    If this node has registers of uploads, a look begins with `end_uploads`. It deletes those of uploads that are over,
+    If this node has registers of uploads, a pass begins with `end_uploads`. It deletes those of uploads that are over,
     so that they refer to nothing any more.
     """
 
@@ -90,7 +90,7 @@ class GarbageCollector(Job):
         self, context: NodeContext, uploads: Uploads, lister: Lister, *, grace_s: float, end_uploads: EndUploads
     ) -> None:
         self._advanced = context.settings.advanced
-        self._room = context.room
+        self._free_space = context.free_space
         self._every_s = context.settings.healing.parts_every_s
         self._groups = context.topology.groups
         self._locate = context.topology.locate
@@ -103,15 +103,15 @@ class GarbageCollector(Job):
         self._clock = context.clock
         self._usual_grace_s = grace_s
         self._end_uploads = end_uploads
-        self._looks = 0
+        self._passes = 0
         self._missing = 0
         self._fetched = 0
         self._unreadable: set[int] = set()
-        self.tasks = (BackgroundTask("parts", self.look, self.until_due, waits_first=True),)
+        self.tasks = (BackgroundTask("parts", self.run_pass, self.until_due, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
-        yield metrics.GC_PASSES.of(self._looks)
+        yield metrics.GC_PASSES.of(self._passes)
         yield metrics.GC_MISSING.of(self._missing)
         yield metrics.GC_FETCHED.of(self._fetched)
         yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
@@ -119,7 +119,7 @@ class GarbageCollector(Job):
     @property
     def grace_s(self) -> float:
         """The grace period as it is now; at most FULL_GRACE_S while a disk is full."""
-        return min(self._usual_grace_s, FULL_GRACE_S) if self._room.full else self._usual_grace_s
+        return min(self._usual_grace_s, FULL_GRACE_S) if self._free_space.full else self._usual_grace_s
 
     async def until_due(self) -> None:
         """Wait for the next pass; less long if a disk is or becomes full."""
@@ -127,17 +127,17 @@ class GarbageCollector(Job):
         while left_s > FULL_EVERY_S:
             await self._clock.sleep(FULL_EVERY_S)
             left_s -= FULL_EVERY_S
-            if self._room.full:
+            if self._free_space.full:
                 return
         await self._clock.sleep(left_s)
 
-    async def look(self) -> None:
-        """Judge every part of this node once. Raises NoQuorum, PeerError, InternalError."""
+    async def run_pass(self) -> None:
+        """Check every part of this node once. Raises NoQuorum, PeerError, InternalError."""
         try:
             if await self._lister.has_here(UPLOADS_START) or await self._lister.has_here(UPLOAD_PARTS_START):
                 await self._end_uploads()
-        except AmberioError as error:  # the next look tries again, and the parts can be judged all the same
-            log.warning("uploads that are over are not ended", reason=str(error))
+        except AmberioError as error:  # the next pass tries again, and the parts can be checked all the same
+            log.warning("could not clean up finished uploads", reason=str(error))
         slots: list[int] = []
         present: set[Part] = set()
         mine = [slot for slot in self._slots if self._store.disks.is_serving(slot)]
@@ -146,18 +146,18 @@ class GarbageCollector(Job):
             slots += some
             present.update(await self._parts.names(some))
             if len(present) >= self._advanced.parts_batch:
-                await self._judge(frozenset(slots), present)
+                await self._check(frozenset(slots), present)
                 slots, present = [], set()
         if slots:
-            await self._judge(frozenset(slots), present)
-        self._looks += 1
+            await self._check(frozenset(slots), present)
+        self._passes += 1
         if self._unreadable:
             log.warning(
                 "parts are kept, as corrupt objects may name them; see docs/internals/bit-rot.md",
                 slots=len(self._unreadable),
             )
 
-    async def _judge(self, slots: frozenset[int], present: set[Part]) -> None:
+    async def _check(self, slots: frozenset[int], present: set[Part]) -> None:
         self._parts.uses.forget_gone(slots, present)
         unused = set(present)
         missing: dict[Part, PartRef] = {}
@@ -194,7 +194,7 @@ class GarbageCollector(Job):
                     is_evicted = may_be_evicted and version == register.head.current
                     for ref in replicated(version.parts):
                         yield (slot, ref.digest), ref, is_evicted
-            await self._clock.sleep(PAGE_REST_S)
+            await self._clock.sleep(PAGE_PAUSE_S)
 
     async def _discard(self, unused: Sequence[Part]) -> None:
         await self._store.registers.await_steps()
@@ -207,7 +207,7 @@ class GarbageCollector(Job):
             elif self._clock.monotonic_s() - began_s <= self.grace_s / 2:
                 count += await self._parts.discard(slot, digest)
         if count:
-            log.info("collected parts that no head names", parts=count)
+            log.info("collected unreferenced parts", parts=count)
 
     async def _fetch(self, slot: int, missing: dict[str, PartRef]) -> None:
         """Fetch parts that heads of this node refer to, and that are missing here."""
@@ -216,6 +216,6 @@ class GarbageCollector(Job):
             try:
                 await self._uploads.have(slot, self._groups[slot], [missing[digest]])
             except AmberioError as error:
-                log.error("a part that a head names is missing", slot=slot, digest=digest, reason=str(error))
+                log.error("a referenced part is missing", slot=slot, digest=digest, reason=str(error))
             else:
                 self._fetched += 1

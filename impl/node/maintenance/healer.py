@@ -2,7 +2,7 @@
 
 Each node heals only itself, so no two undo each other's work, and it asks the others only for what they would report to
 a reader. Slots are compared by digest, then path by path by accepted ballot. The parts of a head are fetched before the
-head is adopted. If a promise forbids adopting a head, a full round of the register settles it. Spec: Adopt.
+head is adopted. If a promise forbids adopting a head, a full round of the register finalizes it. Spec: Adopt.
 """
 
 import asyncio
@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Literal
 
-import msgspec
 import structlog
 from prometheus_client import Metric
 
@@ -20,6 +19,7 @@ from impl.errors import AmberioError, InvalidArgument, NotReady, PeerError, Regi
 from impl.model import Ballot
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
+from impl.node.interface import HealResult
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import on_adopt
@@ -29,14 +29,6 @@ from impl.protocol.messages import Read, State
 
 Outcome = Literal["healed", "forgotten", "failed"]
 log = structlog.get_logger(__name__)
-
-
-class Healed(msgspec.Struct):
-    """The result of a comparison with another node: paths that were behind, and how many caught up or failed."""
-
-    behind: int = 0
-    healed: int = 0
-    errors: int = 0
 
 
 class Healer(Job):
@@ -56,10 +48,10 @@ class Healer(Job):
         self._pinning = pinning
         self._timing = context.timing
         self._limit = asyncio.Semaphore(self._advanced.heal_concurrency)
-        self.total = Healed()
+        self.total = HealResult()
         self.tasks = (
             BackgroundTask(
-                "healing", self.look, every(context.clock, context.settings.healing.every_s), waits_first=False
+                "healing", self.run_pass, every(context.clock, context.settings.healing.every_s), waits_first=False
             ),
         )
 
@@ -69,7 +61,7 @@ class Healer(Job):
         yield metrics.HEALING_HEALED.of(self.total.healed)
         yield metrics.HEALING_ERRORS.of(self.total.errors)
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Compare with every other node; one that cannot be reached is retried in the next pass."""
         for node in tuple(self._others):
             try:
@@ -80,9 +72,9 @@ class Healer(Job):
             if found.behind:
                 log.info("healed", source=node, behind=found.behind, healed=found.healed, errors=found.errors)
 
-    async def compare(self, node: str) -> Healed:
+    async def compare(self, node: str) -> HealResult:
         """Adopt what `node` has accepted and this node has not, in all slots that both hold. Raises PeerError."""
-        found = Healed()
+        found = HealResult()
         slots = await self._different(node)
         after: str | None = None
         while slots:
@@ -95,7 +87,7 @@ class Healer(Job):
                 break
         return found
 
-    async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> Healed:
+    async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> HealResult:
         """Adopt what `source` has accepted in a slot, for these paths or for all. Raises InvalidArgument, PeerError."""
         for node in (source, self._node_id):
             if node not in self._groups[slot].nodes:
@@ -104,7 +96,7 @@ class Healer(Job):
         if source == self._node_id:
             raise InvalidArgument(f"{source} cannot be repaired from itself; name another replica of slot {slot}")
         wanted = frozenset(paths)
-        found = Healed()
+        found = HealResult()
         after: str | None = None
         while True:
             page = await self._peers.accepted(source, [slot], after, self._advanced.repair_batch, self._timing.step_s)
@@ -131,7 +123,7 @@ class Healer(Job):
         }
 
     async def heal(
-        self, node: str, ballots: Iterable[tuple[str, Ballot]], found: Healed, dry_run: bool = False
+        self, node: str, ballots: Iterable[tuple[str, Ballot]], found: HealResult, dry_run: bool = False
     ) -> None:
         """For each of these paths, adopt what `node` has accepted if its ballot is higher than ours."""
         behind: list[str] = []

@@ -17,7 +17,8 @@ from impl.background import Job
 from impl.errors import AmberioError
 from impl.model import Ballot
 from impl.node.context import NodeContext
-from impl.node.maintenance.healer import Healed, Healer
+from impl.node.interface import HealResult
+from impl.node.maintenance.healer import Healer
 
 WAIT_S: Final = 0.2
 
@@ -100,6 +101,6 @@ class ReadRepair(Job):
     async def _heal(self, path: str, source: str, chosen: Ballot, wait_s: float) -> None:
         await self._clock.sleep(wait_s)
         try:
-            await self._healer.heal(source, [(path, chosen)], Healed())
+            await self._healer.heal(source, [(path, chosen)], HealResult())
         except AmberioError:
             return  # the next comparison of digests heals it

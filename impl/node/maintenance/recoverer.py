@@ -1,4 +1,4 @@
-"""Recovers registers whose rows have rotted on this node's disk, as soon as they are found.
+"""Recovers registers whose rows are corrupt on this node's disk, as soon as they are found.
 
 Such a register is lost to this node: it neither promises, accepts nor reports there (impl/storage/registers.py), until
 it has taken over what the others have, as after a lost disk. Spec: Rejoin of spec/register/Healing.tla.
@@ -35,7 +35,7 @@ class Recoverer(Job):
         self._limit = asyncio.Semaphore(self._advanced.heal_concurrency)
         self.recovered = 0
         context.store.registers.report_lost(self._add)
-        self.tasks = (BackgroundTask("recovering", self.look, self.until_more, waits_first=True),)
+        self.tasks = (BackgroundTask("recovering", self.run_pass, self.until_more, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the recoverer, for Prometheus."""
@@ -53,7 +53,7 @@ class Recoverer(Job):
         else:
             await self._more.wait()
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Try to recover all lost registers."""
         self._more.clear()
         lost = tuple(self._lost)

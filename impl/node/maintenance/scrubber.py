@@ -1,10 +1,10 @@
-"""Scrubbing: reads everything on this node's disk at a bounded rate, and repairs what has rotted.
+"""Scrubbing: reads everything on this node's disk at a bounded rate, and repairs what is corrupt.
 
-Parts are checked against their digests. A corrupt part is moved aside (parts.py) and fetched from another replica. Rows
-are checked against their checksums, from the first path to the last. A register whose row has rotted is rewritten from
+Parts are checked against their digests. A corrupt part is quarantined (parts.py) and fetched from another replica. Rows
+are checked against their checksums, from the first path to the last. A register whose row is corrupt is rewritten from
 memory, or is lost and recovered from others (recoverer.py). Then all pages of the databases are checked: indexes, small
 tables, free pages. Parts and rows are scrubbed side by side, each at a rate of its own: after each read, the scrubber
-sleeps for as long as that many bytes may take, and it rests after each pass.
+sleeps for as long as that many bytes may take, and it pauses after each pass.
 
 The position in the parts is stored with the registers, slot by slot, so that a pass continues after a restart, at the
 beginning of a slot.
@@ -45,7 +45,7 @@ class Scrubbed(msgspec.Struct):
 class Scrubber(Job):
     """Checks the parts on one node's disk, in endless passes."""
 
-    place_key = "scrubbed_slots"
+    position_key = "scrubbed_slots"
     """The stored counter of how many of the node's slots the current pass has finished."""
 
     def __init__(self, context: NodeContext, uploads: Uploads, *, bytes_per_s: int) -> None:
@@ -57,7 +57,7 @@ class Scrubber(Job):
         self._uploads = uploads
         self._clock = context.clock
         self._bytes_per_s = bytes_per_s
-        self._place = 0
+        self._position = 0
         self.total = Scrubbed()
         self.tasks = (
             BackgroundTask(
@@ -73,23 +73,23 @@ class Scrubber(Job):
         yield metrics.SCRUB_BYTES.of(total.size_bytes)
         yield metrics.SCRUB_CORRUPT.of(total.corrupt)
         yield metrics.SCRUB_REPAIRED.of(total.repaired)
-        yield metrics.SCRUB_PLACE.of(self._place)
+        yield metrics.SCRUB_POSITION.of(self._position)
 
     async def scrub(self) -> None:
         """Continue the current pass to its end. Raises InternalError if the disk fails."""
-        self._place = await self._store.records.counter(self.place_key)
+        self._position = await self._store.records.counter(self.position_key)
         remembered_s = self._clock.monotonic_s()
-        for first in range(self._place, len(self._slots), self._advanced.local_slots_batch):
+        for first in range(self._position, len(self._slots), self._advanced.local_slots_batch):
             names = await self._parts.names(self._slots[first : first + self._advanced.local_slots_batch])
-            for place, slot in enumerate(self._slots[first : first + self._advanced.local_slots_batch], start=first):
+            for position, slot in enumerate(self._slots[first : first + self._advanced.local_slots_batch], start=first):
                 for _, digest in (each for each in names if each[0] == slot and self._parts.is_name(each[1])):
                     await self._check_part(slot, digest)
-                self._place = place + 1
+                self._position = position + 1
                 if self._clock.monotonic_s() - remembered_s >= self._advanced.scrub_checkpoint_s:
-                    await self._store.records.set_counter(self.place_key, self._place)
+                    await self._store.records.set_counter(self.position_key, self._position)
                     remembered_s = self._clock.monotonic_s()
-        await self._store.records.set_counter(self.place_key, 0)
-        self._place = 0
+        await self._store.records.set_counter(self.position_key, 0)
+        self._position = 0
         self.total.passes += 1
 
     async def _check_part(self, slot: int, digest: str) -> None:
@@ -97,7 +97,7 @@ class Scrubber(Job):
             size_bytes = await self._parts.check(slot, digest)
         except (ChecksumMismatch, InternalError):  # corrupt, or on a sector that cannot be read
             self.total.corrupt += 1
-            await self._mend_part(slot, digest)
+            await self._repair_part(slot, digest)
             # a disk that fails must not flood other nodes
             await self._clock.sleep(self._advanced.part_bytes / self._bytes_per_s)
             return
@@ -105,12 +105,12 @@ class Scrubber(Job):
             self.total.parts += 1
             await self._pay(size_bytes)
 
-    async def _mend_part(self, slot: int, digest: str) -> None:
+    async def _repair_part(self, slot: int, digest: str) -> None:
         try:
             await self._uploads.have(slot, self._groups[slot], [PartRef(digest, 0)])
         except AmberioError as error:
             # if a head refers to it, the garbage collector tries again; otherwise nothing is lost
-            log.error("a part has rotted, and no other replica has it", slot=slot, digest=digest, reason=str(error))
+            log.error("corrupt part has no other replica", slot=slot, digest=digest, reason=str(error))
         else:
             self.total.repaired += 1
 

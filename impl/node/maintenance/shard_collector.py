@@ -13,11 +13,10 @@ from impl.bodies import shard
 from impl.errors import AmberioError
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
-from impl.node.erasure.calls import Ask, DenyStripes, FindShards, Found, RetireShard
-from impl.node.erasure.holder import Key, Mark, causes, shape, traced
+from impl.node.erasure.calls import DenyStripes, FindShards, FoundShards, RetireShard, StripeQuery
+from impl.node.erasure.holder import GcMark, Key, StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.totals import Totals
 from impl.node.maintenance.garbage_collector import uploaded
 from impl.protocol import stripe_events as events
 
@@ -34,7 +33,7 @@ class Garbage:
         self._lister = lister
         self._epochs = context.epochs
 
-    async def among(self, asks: Sequence[Ask]) -> tuple[list[Denials | None], float]:
+    async def among(self, asks: Sequence[StripeQuery]) -> tuple[list[Denials | None], float]:
         """For each of up to `stripes_batch` stripes, the denials of all its replicas; None if it may be needed.
 
         Also returns when the uploads were listed.
@@ -70,7 +69,7 @@ class ShardCollector:
         holders: Holders,
         garbage: Garbage,
         homes: Homes,
-        totals: Totals,
+        totals: StripeTotals,
         *,
         grace_s: Callable[[], float],
     ) -> None:
@@ -84,8 +83,8 @@ class ShardCollector:
         self._clock = context.clock
         self._grace_s = grace_s
 
-    async def look(self) -> None:
-        """Judge every shard of this node once. Raises AmberioError."""
+    async def run_pass(self) -> None:
+        """Check every shard of this node once. Raises AmberioError."""
         keys: list[Key] = []
         gone = dict(self._own.marks)
         slots = range(len(self._epochs.current.groups))
@@ -96,7 +95,7 @@ class ShardCollector:
             ):
                 for key in keys[: self._advanced.stripes_batch]:
                     gone.pop(key, None)
-                await self._judge(keys[: self._advanced.stripes_batch])
+                await self._check(keys[: self._advanced.stripes_batch])
                 del keys[: self._advanced.stripes_batch]
         for mark in gone.values():
             self._own.unmark(mark)
@@ -125,15 +124,15 @@ class ShardCollector:
         self._totals.shards["retired"] += is_deleted
         return is_deleted
 
-    async def _verify(self, call: RetireShard, mark: Mark) -> Seen:
+    async def _verify(self, call: RetireShard, mark: GcMark) -> Seen:
         verified: Seen = {}
         for node, index in call.target:
-            ask = Ask(call.slot, call.stripe, mark.task, mark.event, (index,))
-            (found,) = await self._holders.ask(node, FindShards([ask], verifies=True), list[Found])
+            ask = StripeQuery(call.slot, call.stripe, mark.task, mark.event, (index,))
+            (found,) = await self._holders.ask(node, FindShards([ask], verifies=True), list[FoundShards])
             verified.update({(node, at): found.event for at in found.indexes})
         return verified
 
-    async def _judge(self, keys: Sequence[Key]) -> None:
+    async def _check(self, keys: Sequence[Key]) -> None:
         began_s = self._clock.monotonic_s()
         marks = {key: self._own.marks.get(key) for key in keys}
         due = {key: mark for key, mark in marks.items() if mark and began_s - mark.since_s >= self._grace_s()}
@@ -141,7 +140,9 @@ class ShardCollector:
         for key in keys:
             if found := shard.named(key[1]):
                 asks[key] = (
-                    Ask(key[0], found[0], due[key].task, due[key].event) if key in due else Ask(key[0], found[0])
+                    StripeQuery(key[0], found[0], due[key].task, due[key].event)
+                    if key in due
+                    else StripeQuery(key[0], found[0])
                 )
         responses, listed_s = await self._garbage.among(list(asks.values()))
         denials = dict(zip(asks, responses, strict=True))
@@ -156,7 +157,7 @@ class ShardCollector:
             elif key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
                 await self._collect(due[key], denied)
 
-    async def _collect(self, mark: Mark, denied: Denials) -> None:
+    async def _collect(self, mark: GcMark, denied: Denials) -> None:
         event = None
         if found := shard.named(mark.key[1]):
             stripe, cause = traced(mark.key[0], found[0]), causes(*denied.values())

@@ -15,10 +15,10 @@ from impl.errors import AmberioError, ChecksumMismatch
 from impl.model import UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
+from impl.node.erasure.holder import StripeTotals
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.totals import Totals
-from impl.node.maintenance.stripe_repairer import Pace
+from impl.node.maintenance.stripe_repairer import RepairPacer
 from impl.node.parts.uploads import Uploads
 from impl.protocol.change import Change
 
@@ -38,9 +38,9 @@ class Converter:
         uploads: Uploads,
         holders: Holders,
         homes: Homes,
-        totals: Totals,
+        totals: StripeTotals,
         *,
-        pace: Pace,
+        pace: RepairPacer,
         grace_s: Callable[[], float],
     ) -> None:
         self._advanced = context.settings.advanced
@@ -99,7 +99,7 @@ class Converter:
         code = self._homes.code_of(path, slot)
         if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
             return True
-        at_once = max(
+        concurrency = max(
             1,
             min(
                 self._advanced.conversion_batch,
@@ -108,10 +108,10 @@ class Converter:
         )
         is_done = True
         try:
-            for first in range(0, len(others), at_once):
-                is_done &= await self._recode(path, slot, others[first : first + at_once], code)
+            for first in range(0, len(others), concurrency):
+                is_done &= await self._recode(path, slot, others[first : first + concurrency], code)
         except AmberioError as error:
-            log.warning("a body is not converted", path=path, reason=str(error))
+            log.warning("could not convert a body", path=path, reason=str(error))
             return False
         return is_done
 
@@ -123,7 +123,7 @@ class Converter:
             try:
                 recoded.append(await self._uploads.recode(slot, self._topology.groups[slot], ref, code))
             except ChecksumMismatch as error:
-                log.warning("a body is not converted", path=path, reason=str(error))
+                log.warning("could not convert a body", path=path, reason=str(error))
         if recoded:
             await self._coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)

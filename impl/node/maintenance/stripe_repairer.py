@@ -19,13 +19,12 @@ from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import PartRef
 from impl.node.context import NodeContext
-from impl.node.erasure.calls import Ask, Listed, ListShards, Report, RetireShard
+from impl.node.erasure.calls import ListShards, RepairReport, RetireShard, ShardListing, StripeQuery
 from impl.node.erasure.gathering import Gathering
-from impl.node.erasure.holder import shape, traced
+from impl.node.erasure.holder import StripeTotals, shape, traced
 from impl.node.erasure.holders import Holders, copies_in, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.names import Named
-from impl.node.erasure.totals import Totals
 from impl.node.maintenance.shard_collector import Garbage
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
@@ -37,7 +36,7 @@ SPARES_MAX: Final = 3
 log = structlog.get_logger(__name__)
 
 
-class Pace:
+class RepairPacer:
     """Keeps all that repair and conversion read below a rate."""
 
     def __init__(self, clock: Clock, bytes_per_s: int) -> None:
@@ -52,7 +51,7 @@ class Pace:
         await self._clock.sleep(self._free_s - now_s)
 
 
-class Schedule:
+class PassSchedule:
     """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that."""
 
     def __init__(self, topology: Topology, liveness: Liveness, clock: Clock, *, every_s: float, again_s: float) -> None:
@@ -103,10 +102,10 @@ class Repairer:
         holders: Holders,
         homes: Homes,
         garbage: Garbage,
-        totals: Totals,
+        totals: StripeTotals,
         *,
-        schedule: Schedule,
-        pace: Pace,
+        schedule: PassSchedule,
+        pace: RepairPacer,
     ) -> None:
         self._advanced = context.settings.advanced
         self._topology = context.topology
@@ -118,9 +117,9 @@ class Repairer:
         self._pace = pace
         self._liveness = context.liveness
         self._tracer = context.tracer
-        self.report = Report()
+        self.report = RepairReport()
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Make a pass if one is due, and follow the hints. Raises AmberioError."""
         await self._schedule.run_if_due(self._pass)
         hints = tuple(self._holders.own.damaged)
@@ -141,7 +140,7 @@ class Repairer:
         found = waiting = 0
         for first in range(0, len(slots), self._advanced.remote_slots_batch):
             call = ListShards(tuple(slots[first : first + self._advanced.remote_slots_batch]))
-            listings = await self._holders.ask_all(self._holders.nodes, call, Listed)
+            listings = await self._holders.ask_all(self._holders.nodes, call, ShardListing)
             silent |= {node: None for node in self._holders.nodes if node not in listings or listings[node].failed}
             for (slot, stripe), copies in _by_stripe(listings).items():
                 code = shard.code_of(stripe)
@@ -161,18 +160,18 @@ class Repairer:
         worst_first = [
             named for _, named in heapq.nsmallest(self._advanced.stripes_batch, damaged, key=lambda each: each[0])
         ]
-        denials, _ = await self._garbage.among([Ask(*named) for named in worst_first])
+        denials, _ = await self._garbage.among([StripeQuery(*named) for named in worst_first])
         needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
         lost = await self._count_lost(unreadable)
         self._totals.damaged = lost + waiting + found - len(worst_first) + len(needed)
         failed = await self._repair_all(needed) + found - len(worst_first)
         self._totals.damaged = lost + waiting + failed
-        self.report = Report(epoch, tuple(slots), waiting + failed, tuple(silent))
+        self.report = RepairReport(epoch, tuple(slots), waiting + failed, tuple(silent))
         return not failed and not lost and not any(map(self._holders.is_up, silent))
 
     async def _count_lost(self, unreadable: Sequence[Named]) -> int:
         """How many of these stripes may be needed, and were not just being written when their shards were listed."""
-        denials, _ = await self._garbage.among([Ask(*named) for named in unreadable])
+        denials, _ = await self._garbage.among([StripeQuery(*named) for named in unreadable])
         lost = 0
         for (slot, stripe), denied in zip(unreadable, denials, strict=True):
             if denied is None:
@@ -208,7 +207,7 @@ class Repairer:
             calls = [(node, RetireShard(slot, stripe, index, todo.target)) for node, index in todo.surplus]
             return all([await self._holders.ask(node, call, bool) for node, call in calls])
         except AmberioError as error:
-            log.warning("a stripe is not repaired", slot=slot, digest=stripe.digest, reason=str(error))
+            log.warning("could not repair a stripe", slot=slot, digest=stripe.digest, reason=str(error))
             return False
 
     async def _rebuild(self, slot: int, stripe: PartRef, copies: Collection[Copy], missing: Sequence[Copy]) -> None:
@@ -235,7 +234,7 @@ class Repairer:
         self._totals.stripes["repaired"] += 1
 
 
-def _by_stripe(listings: dict[str, Listed]) -> dict[Named, list[Copy]]:
+def _by_stripe(listings: dict[str, ShardListing]) -> dict[Named, list[Copy]]:
     copies: dict[Named, list[Copy]] = defaultdict(list)
     for node, listed in listings.items():
         for slot, name in listed.names:

@@ -1,4 +1,4 @@
-"""Builds the parts of a node that work with stripes, and answers other nodes' calls about them.
+"""Runs a node's background work on stripes, and responds to other nodes' calls about them.
 
 The background tasks run only on a node that has a rule in `bodies`, or has ever had one, or a shard: so a cluster that
 drops its rules still gets its bodies back.
@@ -21,30 +21,29 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.erasure import calls
-from impl.node.erasure.calls import Report
-from impl.node.erasure.holder import Holder
+from impl.node.erasure.calls import RepairReport
+from impl.node.erasure.holder import ShardHolder, StripeTotals
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.names import Names
+from impl.node.erasure.names import StripePinning
 from impl.node.erasure.stripes import Stripes
-from impl.node.erasure.totals import Totals
 from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.maintenance.shard_collector import Garbage, ShardCollector
 from impl.node.maintenance.stripe_converter import Converter
-from impl.node.maintenance.stripe_repairer import Pace, Repairer, Schedule
+from impl.node.maintenance.stripe_repairer import PassSchedule, Repairer, RepairPacer
 from impl.node.parts.uploads import Uploads
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 """How often to see whether a pass is due, at the least."""
 
 
 class ShardScrubber(Scrubber):
     """Checks the shards on one node's disks, in endless passes."""
 
-    place_key = "scrubbed_shard_slots"
+    position_key = "scrubbed_shard_slots"
 
-    def __init__(self, context: NodeContext, uploads: Uploads, holder: Holder, totals: Totals) -> None:
+    def __init__(self, context: NodeContext, uploads: Uploads, holder: ShardHolder, totals: StripeTotals) -> None:
         healing = context.settings.healing
         super().__init__(context, uploads, bytes_per_s=healing.scrub_bytes_per_s)
         wait = every(context.clock, healing.parts_every_s)
@@ -54,7 +53,7 @@ class ShardScrubber(Scrubber):
         self._holder = holder
         self._totals = totals
 
-    async def _mend_part(self, slot: int, digest: str) -> None:
+    async def _repair_part(self, slot: int, digest: str) -> None:
         self._holder.is_corrupt(slot, digest)
 
     async def _pay(self, size_bytes: int) -> None:
@@ -65,12 +64,12 @@ class ShardScrubber(Scrubber):
 class StripeStore:
     """What requests need in order to write, read and pin stripes. `respond` handles this node's calls to itself."""
 
-    def __init__(self, context: NodeContext, respond: Callable[[calls.Call], Awaitable[object]]) -> None:
-        self.totals = Totals()
-        self.holders = Holders(context, Holder(context, self.totals), respond)
+    def __init__(self, context: NodeContext, respond: Callable[[calls.ShardCall], Awaitable[object]]) -> None:
+        self.totals = StripeTotals()
+        self.holders = Holders(context, ShardHolder(context, self.totals), respond)
         self.homes = Homes(context.epochs, context.settings.bodies)
         self.stripes = Stripes(context, self.holders, self.homes, self.totals)
-        self.names = Names(context, self.holders, self.homes, self.stripes)
+        self.names = StripePinning(context, self.holders, self.homes, self.stripes)
 
 
 class Striping(Job):
@@ -93,20 +92,23 @@ class Striping(Job):
         self._stripes = store.stripes
         self._names = store.names
         self._totals = totals
-        schedule = partial(Schedule, context.topology, context.liveness, clock, every_s=every_s, again_s=LOOK_S)
+        schedule = partial(PassSchedule, context.topology, context.liveness, clock, every_s=every_s, again_s=POLL_S)
         self._repairs, self._conversions = schedule(), schedule()
-        garbage, pace = Garbage(context, holders, lister), Pace(clock, context.settings.bodies.repair_bytes_per_s)
+        garbage, pace = (
+            Garbage(context, holders, lister),
+            RepairPacer(clock, context.settings.bodies.repair_bytes_per_s),
+        )
         self._collector = ShardCollector(context, holders, garbage, homes, totals, grace_s=lambda: gc.grace_s)
         self._repairer = Repairer(context, holders, homes, garbage, totals, schedule=self._repairs, pace=pace)
         self._converter = Converter(
             context, coordinator, uploads, holders, homes, totals, pace=pace, grace_s=lambda: gc.grace_s
         )
         self.repair = self._repairer.repair
-        soon = every(clock, min(LOOK_S, every_s))
+        soon = every(clock, min(POLL_S, every_s))
         self.tasks = (
             BackgroundTask("repairing stripes", self._repair, soon, waits_first=True),
             BackgroundTask("converting", self._convert, soon, waits_first=True),
-            BackgroundTask("shards", self._collector.look, gc.until_due, waits_first=True),
+            BackgroundTask("shards", self._collector.run_pass, gc.until_due, waits_first=True),
             *ShardScrubber(context, uploads, self._holder, totals).tasks,
         )
         self._is_started = False
@@ -132,12 +134,12 @@ class Striping(Job):
             "held_shards": self._holder.in_use + len(self._names.pins),
         }
 
-    async def check_settled(self) -> None:
+    async def check_placed(self) -> None:
         """Raises NotReady unless every stripe was found whole at its homes in this epoch, and nowhere else."""
         if not self._is_started:
             return
         now = self._context.epochs.current
-        responses = await self.holders.ask_all(now.serving, calls.GetReport(), Report)
+        responses = await self.holders.ask_all(now.serving, calls.GetReport(), RepairReport)
         reports = [report for report in responses.values() if report.epoch == now.epoch]
         if len({slot for report in reports for slot in report.slots}) < len(now.groups):
             raise NotReady("moving and rebuilding shards")
@@ -167,9 +169,9 @@ class Striping(Job):
 
     async def serve(self, payload: bytes) -> bytes:
         """Answer a call. Raises AmberioError."""
-        return wire.encode(await self.respond(msgspec.msgpack.decode(payload, type=calls.Call)))
+        return wire.encode(await self.respond(msgspec.msgpack.decode(payload, type=calls.ShardCall)))
 
-    async def respond(self, call: calls.Call) -> object:
+    async def respond(self, call: calls.ShardCall) -> object:
         """The response to a call of any node. Raises AmberioError."""
         match call:
             case calls.FindShards(asks, verifies):
@@ -202,4 +204,4 @@ class Striping(Job):
     async def _repair(self) -> None:
         await self._context.shards.record_use()
         if self._may_repair():
-            await self._repairer.look()
+            await self._repairer.run_pass()

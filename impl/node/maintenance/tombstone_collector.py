@@ -23,14 +23,14 @@ from impl.node.replica.replica import Replica
 from impl.protocol.garbage import is_forgettable, may_collect, on_collect
 from impl.protocol.messages import Read, Reply, State
 
-REST_S: Final = 0.02
+PAUSE_S: Final = 0.02
 """The pause after each page, and after each `job_concurrency` tombstones, which bounds the rate."""
 
 log = structlog.get_logger(__name__)
 IsTiered = Callable[[str], bool]
 
 
-class Collected(msgspec.Struct):
+class TombstoneTotals(msgspec.Struct):
     """The totals since the start: tombstones that are still here, those forgotten, and attempts that failed."""
 
     watched: int = 0
@@ -61,13 +61,13 @@ class TombstoneCollector(Job):
         self._may_forget = may_forget
         # when each tombstone was first seen, by this process's monotonic clock; a restart begins again
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
-        self.total = Collected()
+        self.total = TombstoneTotals()
         self._fence = context.fence
         self._context = context
         self.tasks = (
             BackgroundTask(
                 "tombstones",
-                self.look,
+                self.run_pass,
                 every(context.clock, context.settings.healing.tombstones_every_s),
                 waits_first=False,
             ),
@@ -79,7 +79,7 @@ class TombstoneCollector(Job):
         yield metrics.TOMBSTONES_KEPT.of(self.total.kept)
         yield metrics.TOMBSTONES_WATCHED.of(self.total.watched)
 
-    async def look(self) -> int:
+    async def run_pass(self) -> int:
         """Check every tombstone once, and forget what may be forgotten; returns how many. Raises InternalError."""
         before, collected = self._seen_s, 0
         self._seen_s = {}
@@ -94,11 +94,11 @@ class TombstoneCollector(Job):
                 collected += sum(outcomes)
                 self.total.kept += len(outcomes) - sum(outcomes)
                 self.total.collected += sum(outcomes)
-                await self._clock.sleep(REST_S)
+                await self._clock.sleep(PAUSE_S)
             if page.next_after is None:
                 break
             after = page.next_after
-            await self._clock.sleep(REST_S)
+            await self._clock.sleep(PAUSE_S)
         self.total.watched = len(self._seen_s)
         if collected:
             log.info("forgot tombstones", collected=collected)
@@ -155,9 +155,9 @@ class TombstoneCollector(Job):
             return await self._peers.ask(node, request, self._timing.step_s)
         reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
 
-        def respond(answer: Reply) -> None:
+        def respond(response: Reply) -> None:
             if not reply.done():
-                reply.set_result(answer)
+                reply.set_result(response)
 
         self._replica.handle(request, respond)
         return await reply

@@ -16,75 +16,75 @@ RESPONSE_S: Final = 10.0
 Result = TypeVar("Result")
 
 
-class _Call(msgspec.Struct, frozen=True, tag=True):
+class _MoveCall(msgspec.Struct, frozen=True, tag=True):
     pass
 
 
-class GetProgress(_Call, frozen=True):
-    """Answered with `Progress`."""
+class GetProgress(_MoveCall, frozen=True):
+    """Answered with `MoveProgress`."""
 
 
-class GetUsage(_Call, frozen=True):
+class GetUsage(_MoveCall, frozen=True):
     """Answered with about how many bytes the node holds."""
 
 
-class GetLoad(_Call, frozen=True):
+class GetLoad(_MoveCall, frozen=True):
     """Answered with the share of the time in which the node had requests of clients."""
 
 
-class GetFloors(_Call, frozen=True):
-    """Answered with `Floors`, once the node is in the caller's epoch for good (spec: Fence)."""
+class GetFloors(_MoveCall, frozen=True):
+    """Answered with `Floors`, once the node is in the caller's epoch permanently (spec: Fence)."""
 
     slots: frozenset[int]
 
 
-class ListPaths(_Call, frozen=True):
-    """Answered with `Paths`: all that have a row, if only for a promise."""
+class ListPaths(_MoveCall, frozen=True):
+    """Answered with `PathPage`: all that have a row, if only for a promise."""
 
     slots: frozenset[int]
     after: str | None
 
 
-class ReadRows(_Call, frozen=True):
+class ReadRows(_MoveCall, frozen=True):
     """Answered with `States`, as reported to `read`, with the head if a path has True. Some may be missing."""
 
     read: str
     rows: list[tuple[str, bool]]
 
 
-class ListParts(_Call, frozen=True):
+class ListParts(_MoveCall, frozen=True):
     """Answered with the slot and digest of each part."""
 
     slots: frozenset[int]
 
 
-class CheckRows(_Call, frozen=True):
-    """Answered with `Copies`: the next page, or `only` these paths."""
+class CheckRows(_MoveCall, frozen=True):
+    """Answered with `RowCopies`: the next page, or `only` these paths."""
 
     after: str = ""
     only: tuple[str, ...] = ()
 
 
-class CheckPart(_Call, frozen=True):
+class CheckPart(_MoveCall, frozen=True):
     """Answered with whether the part is there, and has its digest."""
 
     slot: int
     digest: str
 
 
-Call = GetProgress | GetUsage | GetLoad | GetFloors | ListPaths | ReadRows | ListParts | CheckRows | CheckPart
+MoveCall = GetProgress | GetUsage | GetLoad | GetFloors | ListPaths | ReadRows | ListParts | CheckRows | CheckPart
 Floors = list[tuple[int, Register]]
 States = dict[str, State]
 
 
-class Paths(NamedTuple):
+class PathPage(NamedTuple):
     """Paths in order, up to `until` if there are more."""
 
     paths: list[str]
     until: str | None
 
 
-class Progress(msgspec.Struct):
+class MoveProgress(msgspec.Struct):
     """How far a node has come.
 
     `swept` is the last epoch in which it had nothing of others' slots, and `received` the last move that it has copied.
@@ -104,7 +104,7 @@ class Progress(msgspec.Struct):
         return [text for text in (self.trouble, self.waits_for) if text]
 
 
-class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class RowCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A row whose checksums are right. `parts` are those that it needs in its slot.
 
     It needs the `evictable` ones only if the archive lacks the body. `archived` is its generation if the archive
@@ -121,23 +121,23 @@ class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
     uploaded: tuple[int, tuple[PartRef, ...]] | None = None
 
 
-class Copies(msgspec.Struct, frozen=True):
-    """Copies by path, and the paths whose rows have rotted; up to `until` if there are more."""
+class RowCopies(msgspec.Struct, frozen=True):
+    """Copies by path, and the paths whose rows are corrupt; up to `until` if there are more."""
 
-    copies: dict[str, Copy]
+    copies: dict[str, RowCopy]
     until: str | None = None
     corrupt: tuple[str, ...] = ()
 
 
-class Calls:
+class MoveCalls:
     """Both ends of these calls. `respond` handles those to this node."""
 
-    def __init__(self, node_id: str, peers: Peers, respond: Callable[[Call], Awaitable[object]]) -> None:
+    def __init__(self, node_id: str, peers: Peers, respond: Callable[[MoveCall], Awaitable[object]]) -> None:
         self._node_id = node_id
         self._peers = peers
         self._respond = respond
 
-    async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
+    async def ask(self, node: str, call: MoveCall, result: type[Result]) -> Result:
         """Ask any node, or this one. Raises AmberioError."""
         payload = wire.encode(call)
         response = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, RESPONSE_S))
@@ -146,13 +146,13 @@ class Calls:
         except msgspec.DecodeError as error:
             raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
 
-    async def ask_all(self, nodes: Iterable[str], call: Call, result: type[Result]) -> dict[str, Result]:
+    async def ask_all(self, nodes: Iterable[str], call: MoveCall, result: type[Result]) -> dict[str, Result]:
         """The answers of those nodes that give one."""
         return (await outcomes({node: self.ask(node, call, result) for node in nodes}))[0]
 
     async def serve(self, payload: bytes) -> bytes:
         """Answer a call. Raises AmberioError."""
-        return wire.encode(await self._respond(msgspec.msgpack.decode(payload, type=Call)))
+        return wire.encode(await self._respond(msgspec.msgpack.decode(payload, type=MoveCall)))
 
 
 async def outcomes(work: Mapping[str, Awaitable[Result]]) -> tuple[dict[str, Result], list[str]]:

@@ -11,7 +11,7 @@ from msgspec.structs import asdict, replace
 from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
 from impl.errors import InvalidArgument, MembershipConflict, Overloaded
-from impl.node.membership.calls import Calls, GetProgress, GetUsage, Progress
+from impl.node.membership.calls import GetProgress, GetUsage, MoveCalls, MoveProgress
 from impl.node.membership.register import MembershipRegister
 from impl.node.node import Node
 from impl.node.topology import check_address, check_distinct
@@ -54,7 +54,7 @@ class PaceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     dead_after_s: Annotated[float, Meta(ge=0, le=1e9)] | None = None
 
 
-class Plan(msgspec.Struct, frozen=True):
+class ChangePlan(msgspec.Struct, frozen=True):
     """How many slots each node will gain and lose. Size and time are estimates, the time for the rate limit alone."""
 
     epoch: int
@@ -65,15 +65,15 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 class Changes:
-    """Carries out such requests at one node. Methods raise AmberioError; after OutcomeUnknown, ask again."""
+    """Executes such requests at one node. Methods raise AmberioError; after OutcomeUnknown, ask again."""
 
-    def __init__(self, node: Node, settings: Settings, register: MembershipRegister, calls: Calls) -> None:
+    def __init__(self, node: Node, settings: Settings, register: MembershipRegister, calls: MoveCalls) -> None:
         self._node = node
         self._settings = settings
         self._register = register
         self._calls = calls
 
-    async def change(self, asked: MembershipChange) -> Plan:
+    async def change(self, asked: MembershipChange) -> ChangePlan:
         """Record what is wanted, unless it is a dry run; the slots follow in the background."""
         now = await self._register.read()
         wanted = _changed(now, asked, self._settings)
@@ -84,15 +84,15 @@ class Changes:
         slot_bytes = sum(usage.values()) / max(1, held)
         gains, losses = differences(wanted)
         at_least_s = max(gains.values(), default=0) * slot_bytes / wanted.pace.bytes_per_s
-        return Plan(wanted.epoch, gains, losses, int(sum(gains.values()) * slot_bytes), round(at_least_s, 1))
+        return ChangePlan(wanted.epoch, gains, losses, int(sum(gains.values()) * slot_bytes), round(at_least_s, 1))
 
     async def set_pace(self, asked: PaceChange) -> Membership:
         """Limit, pause or resume moves, or set after how long a node that is down counts as dead."""
         return await self._update(lambda now: replace(now, pace=replace(now.pace, **_given(asked))))
 
-    async def progress(self) -> dict[str, Progress]:
+    async def progress(self) -> dict[str, MoveProgress]:
         """The progress of each node that answers."""
-        return await self._calls.ask_all(self.nodes_up(), GetProgress(), Progress)
+        return await self._calls.ask_all(self.nodes_up(), GetProgress(), MoveProgress)
 
     def nodes_up(self) -> list[str]:
         """The nodes that are worth asking."""

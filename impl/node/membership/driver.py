@@ -11,22 +11,22 @@ from msgspec.structs import replace
 from impl.errors import AmberioError, NotReady
 from impl.node.context import NodeContext
 from impl.node.maintenance.striping import Striping
-from impl.node.membership.calls import Calls, GetProgress, Progress
-from impl.node.membership.ledger import Entry, Ledger
+from impl.node.membership.calls import GetProgress, MoveCalls, MoveProgress
+from impl.node.membership.ledger import Ledger, LedgerEntry
 from impl.node.membership.register import MembershipRegister
 from impl.protocol.membership import Membership, advanced, finished, receivers, repairing, wanting
 
 
-class Driver:
+class MoveDriver:
     """Drives changes while it is this node's turn. Its progress says what it waits for."""
 
     def __init__(
         self,
         context: NodeContext,
         register: MembershipRegister,
-        calls: Calls,
+        calls: MoveCalls,
         ledger: Ledger,
-        progress: Progress,
+        progress: MoveProgress,
         striping: Striping,
     ) -> None:
         self._advanced = context.settings.advanced
@@ -42,7 +42,7 @@ class Driver:
         self._verified = (0, "")
         self._down_since_s: dict[str, float] = {}
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Take the next step, if it is due."""
         context, now, waits_for = self._context, self._epochs.current, ""
         overdue = self._overdue(now)
@@ -85,7 +85,7 @@ class Driver:
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
         if self._next.is_finalized:
-            await self._striping.check_settled()
+            await self._striping.check_placed()
         return self._next
 
     async def _finish(self, now: Membership) -> Membership:
@@ -93,9 +93,9 @@ class Driver:
         await self._verify(now)
         return finished(now)
 
-    async def _await_receivers(self, moving: Membership, holds: Callable[[Progress], bool], what: str) -> set[str]:
+    async def _await_receivers(self, moving: Membership, holds: Callable[[MoveProgress], bool], what: str) -> set[str]:
         """The nodes for which this holds; raises NotReady unless all receivers are among them."""
-        responses = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
+        responses = await self._calls.ask_all(moving.serving, GetProgress(), MoveProgress)
         ready = {node for node, progress in responses.items() if holds(progress)}
         if late := sorted(moving.receiving.keys() - ready):
             raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
@@ -106,7 +106,7 @@ class Driver:
         self._progress.waits_for = "verifying the copies"
         moving = {slot for slot, group in enumerate(now.groups) if group.sides}
         after = self._verified[1] if self._verified[0] == now.move else ""
-        async for entries, began_after in self._ledger.pages(moving, after, mends=True):
+        async for entries, began_after in self._ledger.pages(moving, after, repairs=True):
             self._verified = (now.move, began_after)
             if self._epochs.current is not now:
                 raise NotReady("the membership has changed")
@@ -114,6 +114,6 @@ class Driver:
                 raise NotReady(f"{short[0].path!r} has no verified copy on {', '.join(short[0].missing)}")
 
 
-def _is_safe(now: Membership, entry: Entry) -> bool:
+def _is_safe(now: Membership, entry: LedgerEntry) -> bool:
     group = now.groups[entry.slot]
     return group.target.is_quorum(entry.verified) and set(receivers(group)) <= set(entry.verified)

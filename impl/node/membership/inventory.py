@@ -12,7 +12,7 @@ from impl.errors import AmberioError, ChecksumMismatch, InternalError, NotReady,
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
 from impl.node.context import NodeContext
 from impl.node.membership import calls
-from impl.node.membership.calls import Copies, Copy, Progress
+from impl.node.membership.calls import MoveProgress, RowCopies, RowCopy
 from impl.node.replica.replica import Replica
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
@@ -22,7 +22,7 @@ from impl.storage import engines
 class Inventory:
     """The answers of one node."""
 
-    def __init__(self, context: NodeContext, replica: Replica, progress: Progress) -> None:
+    def __init__(self, context: NodeContext, replica: Replica, progress: MoveProgress) -> None:
         self._advanced = context.settings.advanced
         self._replica = replica
         self._load = context.load
@@ -31,7 +31,7 @@ class Inventory:
         self._parts = context.parts
         self._progress = progress
 
-    async def respond(self, call: calls.Call) -> object:
+    async def respond(self, call: calls.MoveCall) -> object:
         """The answer that the call's class describes. Raises AmberioError."""
         match call:
             case calls.GetProgress():
@@ -96,14 +96,14 @@ class Inventory:
         if not is_serving or not store.disks.behind.isdisjoint(slots) or not self._context.marks.is_confirmed:
             raise NotReady("a disk has failed, or has not caught up")
 
-    async def _page(self, after: str) -> Copies:
+    async def _page(self, after: str) -> RowCopies:
         checked = await self._store.queries.check_page(after, self._advanced.verify_page_rows)
         if not all(self._store.disks.health.values()):
             raise NotReady("a disk has failed, so the page would leave out objects")
         copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}
-        return Copies(copies, checked.next_after, tuple(row.path for row in checked.corrupt))
+        return RowCopies(copies, checked.next_after, tuple(row.path for row in checked.corrupt))
 
-    async def _at(self, paths: Sequence[str]) -> Copies:
+    async def _at(self, paths: Sequence[str]) -> RowCopies:
         copies, corrupt = {}, []
         for path in paths:
             with suppress(AmberioError):
@@ -111,22 +111,22 @@ class Inventory:
                     copies[path] = self._copy(path, await self._store.registers.read(path))
                 except RegisterLost:
                     corrupt.append(path)
-        return Copies(copies, corrupt=tuple(corrupt))
+        return RowCopies(copies, corrupt=tuple(corrupt))
 
-    def _copy(self, path: str, register: Register) -> Copy:
+    def _copy(self, path: str, register: Register) -> RowCopy:
         head = register.head
         if head is None or not (versions := head.versions):
-            return Copy(register.accepted, True, 0, ())
+            return RowCopy(register.accepted, True, 0, ())
         if path.startswith(UPLOAD_PARTS_START):
             slot = attribute(head.attributes, BODY_SLOT)
-            return Copy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
+            return RowCopy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
         may_be_evicted = self._context.settings.archive.evict_above_bytes and may_evict(register)
         needed = versions[:-1] if may_be_evicted else versions
         stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
         is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
         is_archived &= not any(each.is_imported for each in head.older)  # the archive has no older version
         inline_bytes = sum(each.size_bytes for each in versions if not each.parts and not each.is_imported)
-        return Copy(
+        return RowCopy(
             register.accepted,
             is_tombstone=False,
             inline_bytes=inline_bytes,
@@ -138,7 +138,9 @@ class Inventory:
 
     def _database_bytes(self) -> int:
         context, size_bytes = self._context, 0
-        for place in context.settings.node(context.topology.node_id).disks:
+        for configured in context.settings.node(context.topology.node_id).disks:
             with suppress(OSError):  # an estimate can do without a disk that fails
-                size_bytes += engines.size_bytes(context.settings.storage.engine, place.path, context.environment.disk)
+                size_bytes += engines.size_bytes(
+                    context.settings.storage.engine, configured.path, context.environment.disk
+                )
         return size_bytes

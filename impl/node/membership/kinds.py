@@ -6,8 +6,8 @@ import msgspec
 
 from impl.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START
 
-Kind = Literal["objects", "shards", "archive", "uploads", "volumes", "system", "log", "keys"]
-KINDS: Final[dict[Kind, str]] = {
+DataKind = Literal["objects", "shards", "archive", "uploads", "volumes", "system", "log", "keys"]
+KINDS: Final[dict[DataKind, str]] = {
     "objects": "heads, and the inline and replicated bodies of all versions",
     "shards": "erasure-coded bodies",
     "archive": "copies in the archive, with evicted and imported bodies",
@@ -20,7 +20,7 @@ KINDS: Final[dict[Kind, str]] = {
 NOTES_MAX: Final = 20
 
 
-class Tally(msgspec.Struct):
+class KindTotals(msgspec.Struct):
     """Of the `total` items of a kind, `damaged` ones lack a copy, and `unchecked` ones could not be read.
 
     `notes` explain the first of these.
@@ -40,10 +40,10 @@ class Tally(msgspec.Struct):
             self.notes.append(note)
 
 
-Tallies = dict[Kind, Tally]
+TotalsByKind = dict[DataKind, KindTotals]
 
 
-def kind_of(path: str) -> Kind:
+def kind_of(path: str) -> DataKind:
     """The kind of a register."""
     if path.startswith((UPLOADS_START, UPLOAD_PARTS_START)):
         return "uploads"

@@ -7,7 +7,7 @@ losses of disks and of nodes are the same number.
 
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 
-A pass that *mends* sends an object again if a replica that answers, and is to keep it, has no good copy, and
+A pass that *repairs* sends an object again if a replica that answers, and is to keep it, has no good copy, and
 rebuilds shards that are missing. It takes what no replica has from the archive, and ships what the archive lacks.
 
 A move needs only the replicas of its slots. A *full* pass also reads shards, the archive, and the parts of uploads.
@@ -28,10 +28,10 @@ from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.erasure.holders import copies_in
 from impl.node.maintenance.striping import Striping
-from impl.node.membership.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
-from impl.node.membership.kinds import KINDS, Kind, Tallies, Tally, kind_of
+from impl.node.membership.calls import CheckPart, CheckRows, MoveCalls, RowCopies, RowCopy, outcomes
+from impl.node.membership.kinds import KINDS, DataKind, KindTotals, TotalsByKind, kind_of
 from impl.node.membership.throttle import Throttle
-from impl.node.node import Node, Requests
+from impl.node.node import Node, RequestHandlers
 from impl.protocol import striping
 
 IN_FLIGHT_S: Final = 0.2
@@ -46,7 +46,7 @@ class Survives(msgspec.Struct, frozen=True):
     racks: int
 
 
-class Shards(msgspec.Struct, frozen=True):
+class StripeHealth(msgspec.Struct, frozen=True):
     """The weakest stripe of an object: `verified` of its `width` shards are intact, `spare` more than its data has.
 
     They are on the nodes `holders`. `survives` is the least of all its stripes.
@@ -68,14 +68,14 @@ class InArchive(msgspec.Struct, frozen=True):
     is_needed: bool = False
 
 
-class Entry(msgspec.Struct, frozen=True):
+class LedgerEntry(msgspec.Struct, frozen=True):
     """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
 
     path: str
     slot: int
     verified: tuple[str, ...]
     missing: tuple[str, ...]
-    shards: Shards | None = None
+    shards: StripeHealth | None = None
     archive: InArchive | None = None
 
     @property
@@ -94,18 +94,18 @@ class Durability(msgspec.Struct):
     began_ms: int = 0
     ended_ms: int = 0
     factor: int = 0
-    mends: bool = False
+    repairs: bool = False
     objects: int = 0
     coded: int = 0
     short: int = 0
     lost: int = 0
-    kinds: Tallies = {}
+    kinds: TotalsByKind = {}
     slots: dict[int, Survives] = {}
-    examples: list[Entry] = []
+    examples: list[LedgerEntry] = []
     trouble: str = ""
 
 
-Check = Callable[[Tallies], Awaitable[None]]
+ExtraCheck = Callable[[TotalsByKind], Awaitable[None]]
 """Adds the tallies of data that is not in registers."""
 
 
@@ -115,8 +115,8 @@ class Ledger:
     def __init__(
         self,
         context: NodeContext,
-        requests: Requests,
-        calls: Calls,
+        requests: RequestHandlers,
+        calls: MoveCalls,
         throttle: Throttle,
         stripes: Striping,
         *,
@@ -134,21 +134,21 @@ class Ledger:
         self._clock = context.clock
         self.latest = Durability()
 
-    def survives(self, entry: Entry) -> Survives:
+    def survives(self, entry: LedgerEntry) -> Survives:
         """The losses that an object survives."""
         racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
         of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
         return of_head if entry.shards is None else _weakest((of_head, entry.shards.survives))
 
-    async def count(self, checks: Sequence[Check]) -> None:
+    async def count(self, checks: Sequence[ExtraCheck]) -> None:
         """Fill `latest` with a pass over all registers, and then with these checks."""
         found = self.latest
-        found.kinds = {kind: Tally() for kind in KINDS if kind not in ("log", "keys")}
+        found.kinds = {kind: KindTotals() for kind in KINDS if kind not in ("log", "keys")}
         if self._tiering is not None and not self._tiering.importer.progress.is_done:
             found.kinds["archive"].add(is_unchecked=True, note="the objects that are not imported yet")
         try:
             slots = range(len(self._epochs.current.groups))
-            async for entries, _ in self.pages(slots, is_full=True, mends=found.mends):
+            async for entries, _ in self.pages(slots, is_full=True, repairs=found.repairs):
                 for entry in entries:
                     self._add(found, entry)
             for check in checks:
@@ -158,16 +158,16 @@ class Ledger:
         else:
             found.ended_ms = self._clock.now_ms()
 
-    async def of_path(self, path: str) -> Entry | None:
+    async def of_path(self, path: str) -> LedgerEntry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
         # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are dealt with.
-        await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), Copies)
+        await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), RowCopies)
         responses = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
-        return next(iter(await self._entries([path], responses, is_full=True, mends=False)), None)
+        return next(iter(await self._entries([path], responses, is_full=True, repairs=False)), None)
 
     async def pages(
-        self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, mends: bool
-    ) -> AsyncIterator[tuple[list[Entry], str]]:
+        self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, repairs: bool
+    ) -> AsyncIterator[tuple[list[LedgerEntry], str]]:
         """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
         while after is not None:
             async with self._throttle.batch():
@@ -176,7 +176,7 @@ class Ledger:
             known = (path for each in responses.values() for path in (*each.copies, *each.corrupt))
             listed = {path for path in known if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
-            yield await self._entries(paths, responses, is_full=is_full, mends=mends), after
+            yield await self._entries(paths, responses, is_full=is_full, repairs=repairs), after
             after = until
 
     def _locate(self, path: str) -> tuple[int, ReplicaSet]:
@@ -184,9 +184,9 @@ class Ledger:
         slot = slot_of(path, len(groups))
         return slot, groups[slot]
 
-    async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, Copies]:
+    async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, RowCopies]:
         membership = self._epochs.current
-        responses = await self._calls.ask_all(membership.serving, call, Copies)
+        responses = await self._calls.ask_all(membership.serving, call, RowCopies)
         unknown = (slot for group, of in membership.slots_of.items() if not group.is_quorum(responses) for slot in of)
         if any(slot in slots for slot in unknown):
             silent = ", ".join(node for node in membership.present if node not in responses)
@@ -194,58 +194,60 @@ class Ledger:
         return responses
 
     async def _entries(
-        self, paths: list[str], answers: Mapping[str, Copies], *, is_full: bool, mends: bool
-    ) -> list[Entry]:
-        found = {path: self._copies(path, answers) for path in paths}
+        self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool
+    ) -> list[LedgerEntry]:
+        found = {path: self._copies(path, responses) for path in paths}
         newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
         entries = {
             path: await self._entry(path, copy, found[path]) for path, copy in newest.items() if not copy.is_tombstone
         }
-        late = [path for path, entry in entries.items() if answers.keys() & entry.missing]
-        entries |= await self._again(late, newest, answers)
-        if mends:
-            mended = [path for path in late if await self._mend(entries[path], answers)]
-            entries |= await self._again(mended, newest, answers)
+        late = [path for path, entry in entries.items() if responses.keys() & entry.missing]
+        entries |= await self._again(late, newest, responses)
+        if repairs:
+            resent = [path for path in late if await self._resend(entries[path], responses)]
+            entries |= await self._again(resent, newest, responses)
         for path, entry in entries.items() if is_full else ():
-            entries[path] = await self._completed(entry, newest[path], found[path], mends)
-        return [*entries.values(), *self._lost([path for path in paths if not found[path]], answers)]
+            entries[path] = await self._completed(entry, newest[path], found[path], repairs)
+        return [*entries.values(), *self._lost([path for path in paths if not found[path]], responses)]
 
-    async def _completed(self, entry: Entry, newest: Copy, copies: Mapping[str, Copy], mends: bool) -> Entry:
+    async def _completed(
+        self, entry: LedgerEntry, newest: RowCopy, copies: Mapping[str, RowCopy], repairs: bool
+    ) -> LedgerEntry:
         """An entry with what is stored outside the replicas of its slot."""
         slot, parts = newest.uploaded or (entry.slot, newest.parts)
         if newest.uploaded and replicated(parts):
-            body = await self._uploaded(entry.path, slot, replicated(parts), mends)
+            body = await self._uploaded(entry.path, slot, replicated(parts), repairs)
             entry = min(entry, body, key=lambda each: len(each.verified))
         archived = max(copy.archived for copy in copies.values() if copy.accepted == newest.accepted)
         if archived or newest.is_imported:
-            entry = await self._with_archive(entry, archived, mends)
+            entry = await self._with_archive(entry, archived, repairs)
         if stripes := [ref for ref in dict.fromkeys(parts) if ref.code is not None]:
-            entry = replace(entry, shards=await self._shards(slot, stripes, mends))
-            if mends and archived and self.survives(entry).nodes < 0:
+            entry = replace(entry, shards=await self._shards(slot, stripes, repairs))
+            if repairs and archived and self.survives(entry).nodes < 0:
                 await self._spread(entry.path, lambda ref: ref.code is not None)
-                entry = replace(entry, shards=await self._shards(slot, stripes, mends))
+                entry = replace(entry, shards=await self._shards(slot, stripes, repairs))
         return entry
 
-    async def _uploaded(self, path: str, slot: int, parts: Sequence[PartRef], mends: bool) -> Entry:
+    async def _uploaded(self, path: str, slot: int, parts: Sequence[PartRef], repairs: bool) -> LedgerEntry:
         group = self._epochs.current.groups[slot]
         if (verified := await self._holding(group.nodes, slot, parts)) != group.nodes:
-            for ref in parts if mends else ():
-                with suppress(AmberioError):  # the next look at its copies tells
+            for ref in parts if repairs else ():
+                with suppress(AmberioError):  # the next check of its copies shows the result
                     await self._requests.uploads.spread_again(slot, group, ref, None)
             await self._clock.sleep(IN_FLIGHT_S)
             verified = await self._holding(group.nodes, slot, parts)
-        return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
+        return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
-    async def _with_archive(self, entry: Entry, generation: int, mends: bool) -> Entry:
+    async def _with_archive(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
         """Unless the archive's copy is verified, only the replicas count that have the whole body themselves."""
         archive = await self._in_archive(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
-        responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), Copies)
+        responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), RowCopies)
         copies = self._copies(entry.path, responses)
         whole: tuple[str, ...] = ()
         for node in (node for node, copy in copies.items() if not copy.is_imported):
             whole += await self._holding([node], entry.slot, copies[node].evictable)
-        if mends and whole and archive is not None and archive.state == "damaged":
+        if repairs and whole and archive is not None and archive.state == "damaged":
             with suppress(AmberioError):  # it is reported as it was
                 archive = await self._in_archive(entry.path, await self._node.rearchive(entry.path))
         if archive is not None:
@@ -269,24 +271,26 @@ class Ledger:
         await self._throttle.spend(sum(ref.size_bytes for ref in parts))
         return tuple(node for node in nodes if is_whole.get(node))
 
-    def _lost(self, without_copies: list[str], answers: Mapping[str, Copies]) -> Iterator[Entry]:
-        """A row that has rotted may have been an object, unless an intact one says otherwise."""
+    def _lost(self, without_copies: list[str], responses: Mapping[str, RowCopies]) -> Iterator[LedgerEntry]:
+        """A corrupt row may have been an object, unless an intact one says otherwise."""
         for path in without_copies:
             slot, group = self._locate(path)
-            if any(path in answers[node].corrupt for node in group.nodes if node in answers):
-                yield Entry(path, slot, (), group.nodes)
+            if any(path in responses[node].corrupt for node in group.nodes if node in responses):
+                yield LedgerEntry(path, slot, (), group.nodes)
 
-    async def _again(self, paths: list[str], newest: Mapping[str, Copy], nodes: Collection[str]) -> dict[str, Entry]:
+    async def _again(
+        self, paths: list[str], newest: Mapping[str, RowCopy], nodes: Collection[str]
+    ) -> dict[str, LedgerEntry]:
         if not paths:
             return {}
         await self._clock.sleep(IN_FLIGHT_S)
-        responses = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), Copies)
+        responses = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), RowCopies)
         return {path: await self._entry(path, newest[path], self._copies(path, responses)) for path in paths}
 
-    async def _mend(self, entry: Entry, answering: Collection[str]) -> bool:
-        """A write may have missed a replica, or a part has rotted. True if it was worth a try."""
+    async def _resend(self, entry: LedgerEntry, responding: Collection[str]) -> bool:
+        """A write may have missed a replica, or a part is corrupt. True if it was worth a try."""
         group = self._locate(entry.path)[1]
-        if not any(node in answering and node in entry.missing for node in group.target.nodes):
+        if not any(node in responding and node in entry.missing for node in group.target.nodes):
             return False
         await self._spread(entry.path, lambda ref: ref.code is None)
         return True
@@ -294,31 +298,31 @@ class Ledger:
     async def _spread(self, path: str, is_wanted: Callable[[PartRef], bool]) -> None:
         """Send a path's head to all its replicas, and store these of its parts again."""
         head = None
-        with suppress(AmberioError):  # the next look at its copies tells
+        with suppress(AmberioError):  # the next check of its copies shows the result
             head = (await self._requests.reader.chosen_again(path)).head
         if head is None:
             return
         source = None if self._tiering is None else self._tiering.source(path, head)
         for ref in (ref for version in head.versions for ref in version.parts if is_wanted(ref)):
-            with suppress(AmberioError):  # a part that is lost must not keep the others from being mended
+            with suppress(AmberioError):  # a part that is lost must not keep the others from being repaired
                 await self._requests.uploads.spread_again(*self._locate(path), ref, source)
                 await self._throttle.spend(ref.size_bytes)
 
-    async def _shards(self, slot: int, stripes: Sequence[PartRef], mends: bool) -> Shards:
+    async def _shards(self, slot: int, stripes: Sequence[PartRef], repairs: bool) -> StripeHealth:
         racks = {member.node: member.rack for member in self._epochs.current.members}
         domains: tuple[Callable[[str], str], ...] = (str, racks.__getitem__)
         found = []
         for stripe in stripes:
             code = code_of(stripe)
             copies = await self._verified(slot, stripe)
-            if mends and len({index for _, index in copies}) < code.width:
+            if repairs and len({index for _, index in copies}) < code.width:
                 await self._repair(slot, stripe)
                 copies = await self._verified(slot, stripe)
             verified = len({index for _, index in copies})
             # in a thread, as wide codes with local groups take long
             losses = [await asyncio.to_thread(striping.survives, code, copies, of) for of in domains]
             holders = tuple(sorted({node for node, _ in copies}))
-            found.append(Shards(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
+            found.append(StripeHealth(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
         weakest = min(found, key=lambda each: each.verified - each.width)
         return replace(weakest, survives=_weakest([each.survives for each in found]))
 
@@ -328,11 +332,11 @@ class Ledger:
         await self._throttle.spend(stripe.size_bytes)
         return copies
 
-    def _copies(self, path: str, answers: Mapping[str, Copies]) -> dict[str, Copy]:
+    def _copies(self, path: str, responses: Mapping[str, RowCopies]) -> dict[str, RowCopy]:
         replicas = self._locate(path)[1].nodes
-        return {node: of.copies[path] for node, of in answers.items() if node in replicas and path in of.copies}
+        return {node: of.copies[path] for node, of in responses.items() if node in replicas and path in of.copies}
 
-    async def _entry(self, path: str, newest: Copy, copies: Mapping[str, Copy]) -> Entry:
+    async def _entry(self, path: str, newest: RowCopy, copies: Mapping[str, RowCopy]) -> LedgerEntry:
         slot, group = self._locate(path)
         current = {node: copy for node, copy in copies.items() if copy.accepted >= newest.accepted}
         checks = {node: self._has_parts(node, slot, copy.parts) for node, copy in current.items() if copy.parts}
@@ -342,7 +346,7 @@ class Ledger:
                 is_whole, _ = await outcomes(checks)
         await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in replicated(newest.parts)))
         verified = tuple(node for node, copy in current.items() if not copy.parts or is_whole.get(node))
-        return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
+        return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
     async def _has_parts(self, node: str, slot: int, parts: Sequence[PartRef]) -> bool:
         for ref in replicated(parts):
@@ -350,7 +354,7 @@ class Ledger:
                 return False
         return True
 
-    def _add(self, found: Durability, entry: Entry) -> None:
+    def _add(self, found: Durability, entry: LedgerEntry) -> None:
         survives = self.survives(entry)
         found.slots[entry.slot] = _weakest((found.slots.get(entry.slot, survives), survives))
         found.objects += 1
@@ -361,24 +365,26 @@ class Ledger:
             found.examples = sorted([*found.examples, entry], key=lambda each: self.survives(each).nodes)[:EXAMPLES_MAX]
 
 
-def tally(kinds: Tallies, entry: Entry, *, lacks_replicas: bool) -> bool:
+def tally(kinds: TotalsByKind, entry: LedgerEntry, *, lacks_replicas: bool) -> bool:
     """Count an entry under each of its kinds; returns whether it is damaged."""
     archive = entry.archive
     is_unknown = archive is not None and archive.state == "unchecked" and archive.is_needed
-    damage: dict[Kind, bool] = {kind_of(entry.path): lacks_replicas and not is_unknown}
+    damage: dict[DataKind, bool] = {kind_of(entry.path): lacks_replicas and not is_unknown}
     if entry.shards is not None:
         damage["shards"] = entry.lacks_shards
     for kind, is_damaged in damage.items():
-        kinds.setdefault(kind, Tally()).add(is_damaged=is_damaged, is_unchecked=is_unknown)
+        kinds.setdefault(kind, KindTotals()).add(is_damaged=is_damaged, is_unchecked=is_unknown)
     if archive is not None:
         damage["archive"], is_unchecked = archive.state == "damaged", archive.state == "unchecked"
         note = f"{entry.path}: {archive.reason}" if is_unchecked else ""
-        kinds.setdefault("archive", Tally()).add(is_damaged=damage["archive"], is_unchecked=is_unchecked, note=note)
+        kinds.setdefault("archive", KindTotals()).add(
+            is_damaged=damage["archive"], is_unchecked=is_unchecked, note=note
+        )
     return any(damage.values())
 
 
 def _just_before(path: str) -> str:
-    """A text that sorts before a path, with hardly room for another one between them."""
+    """A text that sorts before a path, with almost no other between them."""
     last = ord(path[-1]) if path else 0
     return path[:-1] if last in (0, 0xE000) else f"{path[:-1]}{chr(last - 1)}\U0010ffff"  # no surrogate
 

@@ -11,13 +11,13 @@ from typing import Final
 from impl.errors import AmberioError, NotReady
 from impl.model import UNPROMISED, Register
 from impl.node.context import NodeContext
-from impl.node.membership.calls import Progress, outcomes
+from impl.node.membership.calls import MoveProgress, outcomes
 from impl.node.membership.register import MembershipRegister
-from impl.node.membership.transfer import Transfer
+from impl.node.membership.transfer import SlotTransfer
 from impl.protocol.acceptor import Step
 from impl.protocol.membership import on_drop
 
-REST_S: Final = 0.01
+PAUSE_S: Final = 0.01
 
 
 class Mover:
@@ -27,8 +27,8 @@ class Mover:
         self,
         context: NodeContext,
         register: MembershipRegister,
-        new_transfer: Callable[[], Transfer],
-        progress: Progress,
+        new_transfer: Callable[[], SlotTransfer],
+        progress: MoveProgress,
     ) -> None:
         self._advanced = context.settings.advanced
         self._context = context
@@ -37,9 +37,9 @@ class Mover:
         self._register = register
         self._new_transfer = new_transfer
         self._progress = progress
-        self._transfer: Transfer | None = None
+        self._transfer: SlotTransfer | None = None
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Do what the current epoch asks of this node. What keeps it from that is in its progress."""
         try:
             await self._follow()
@@ -74,7 +74,7 @@ class Mover:
             _, failures = await outcomes({path: self._drop(path, epoch) for path in paths})
             if failures:
                 raise NotReady(f"rows of slots that have moved away cannot be dropped: {failures[0]}")
-            await self._context.clock.sleep(REST_S)
+            await self._context.clock.sleep(PAUSE_S)
         if self._topology.epoch == epoch:
             self._progress.swept = epoch
 

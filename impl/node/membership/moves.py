@@ -16,16 +16,15 @@ from impl.background import BackgroundTask, Job, every
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.maintenance.striping import Striping
-from impl.node.membership.calls import Calls, GetLoad, Progress
+from impl.node.membership.calls import GetLoad, MoveCalls, MoveProgress
 from impl.node.membership.changes import Changes
-from impl.node.membership.copier import Copier
-from impl.node.membership.driver import Driver
-from impl.node.membership.ledger import Check, Durability, Ledger
+from impl.node.membership.driver import MoveDriver
+from impl.node.membership.ledger import Durability, ExtraCheck, Ledger
 from impl.node.membership.mover import Mover
 from impl.node.membership.register import MembershipRegister
 from impl.node.membership.throttle import Throttle
-from impl.node.membership.transfer import Transfer
-from impl.node.node import Node, Requests
+from impl.node.membership.transfer import Copier, SlotTransfer
+from impl.node.node import Node, RequestHandlers
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.topology import addresses
 from impl.protocol import events
@@ -43,12 +42,12 @@ class Moves(Job):
         self,
         context: NodeContext,
         node: Node,
-        requests: Requests,
+        requests: RequestHandlers,
         pinning: PartPinning,
         striping: Striping,
         tiering: Tiering | None,
-        calls: Calls,
-        progress: Progress,
+        calls: MoveCalls,
+        progress: MoveProgress,
     ) -> None:
         self._context = context
         self._coordinator = requests.coordinator
@@ -60,10 +59,14 @@ class Moves(Job):
         self._throttle = throttle = Throttle(self.epochs, context.clock, self._highest_load)
         self.ledger = Ledger(context, requests, calls, throttle, striping, node=node, tiering=tiering)
         copier = Copier(context, pinning, calls)
-        new_transfer = partial(Transfer, context, requests.coordinator, copier, calls, throttle, progress)
+        new_transfer = partial(SlotTransfer, context, requests.coordinator, copier, calls, throttle, progress)
         self._mover = mover = Mover(context, self.register, new_transfer, progress)
-        driver = Driver(context, self.register, calls, self.ledger, progress, striping)
-        passes = {"recording the epoch": context.record.keep, "moving": mover.look, "driving moves": driver.look}
+        driver = MoveDriver(context, self.register, calls, self.ledger, progress, striping)
+        passes = {
+            "recording the epoch": context.record.keep,
+            "moving": mover.run_pass,
+            "driving moves": driver.run_pass,
+        }
         wait = every(context.clock, EVERY_S)
         self.tasks = [BackgroundTask(name, run_pass, wait, waits_first=False) for name, run_pass in passes.items()]
         self._counting: asyncio.Task[None] | None = None
@@ -90,15 +93,15 @@ class Moves(Job):
             return False
         return await self._coordinator.rejoin(path)
 
-    def count_copies(self, *, mends: bool, checks: Sequence[Check] = ()) -> Durability:
+    def count_copies(self, *, repairs: bool, checks: Sequence[ExtraCheck] = ()) -> Durability:
         """Begin a pass of the ledger, unless one that does as much is running; returns it."""
         ledger = self.ledger
         if self._counting is not None and not self._counting.done():
-            if ledger.latest.mends or not mends:
+            if ledger.latest.repairs or not repairs:
                 return ledger.latest
             self._counting.cancel()
         factor = self.epochs.current.placement.factor
-        ledger.latest = Durability(self._context.clock.now_ms(), factor=factor, mends=mends)
+        ledger.latest = Durability(self._context.clock.now_ms(), factor=factor, repairs=repairs)
         self._counting = asyncio.get_running_loop().create_task(ledger.count(checks))
         return ledger.latest
 

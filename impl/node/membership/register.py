@@ -9,7 +9,7 @@ from impl.cluster.endpoint import Epochs
 from impl.errors import NotReady
 from impl.model import SYSTEM_START
 from impl.node.context import NodeContext
-from impl.node.membership.calls import Calls, ReadRows, States
+from impl.node.membership.calls import MoveCalls, ReadRows, States
 from impl.node.node import Node
 from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, may_follow_its_end
@@ -54,7 +54,7 @@ class Unfinished:
     alone, and lost that with its disk. Nor can it read the membership by quorum, which may need its own vote.
     """
 
-    def __init__(self, context: NodeContext, calls: Calls) -> None:
+    def __init__(self, context: NodeContext, calls: MoveCalls) -> None:
         self._topology = context.topology
         self._epochs = context.epochs
         self._reads = context.topology.read_ids("u")

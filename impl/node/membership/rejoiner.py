@@ -1,10 +1,10 @@
 """Brings this node back after it lost a disk: it catches up on the slots that it lost before it votes in them again.
 
 An acceptor that has forgotten its promises must not vote. First, every other node discards the replies that this node
-gave in its earlier life, and confirms that. From then on, whatever was decided with the help of those replies is on the
-disks of others. Then this node asks enough replicas to share one with each quorum that it was in for all paths that
-they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was decided there.
-Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/register/Healing.tla.
+gave in its earlier disk generation, and confirms that. From then on, whatever was decided with the help of those
+replies is on the disks of others. Then this node asks enough replicas to share one with each quorum that it was in for
+all paths that they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was
+decided there. Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/register/Healing.tla.
 
 The node does not coordinate before all others have confirmed, and its replica refuses requests until it is back
 (replica.py).
@@ -26,9 +26,9 @@ from impl.errors import AmberioError, NotReady
 from impl.model import NO_BALLOT, UNPROMISED, PartRef, Register, vacant
 from impl.node.context import NodeContext
 from impl.node.maintenance.garbage_collector import of_uploads
-from impl.node.membership.calls import Calls, ListParts
+from impl.node.membership.calls import ListParts, MoveCalls
 from impl.node.membership.register import Unfinished
-from impl.node.node import Requests
+from impl.node.node import RequestHandlers
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.acceptor import raised_floor
@@ -52,8 +52,8 @@ class Rejoiner(Job):
     def __init__(
         self,
         context: NodeContext,
-        requests: Requests,
-        calls: Calls,
+        requests: RequestHandlers,
+        calls: MoveCalls,
         unfinished: Unfinished,
         rejoin: Callable[[str], Awaitable[bool]],
     ) -> None:
@@ -75,7 +75,7 @@ class Rejoiner(Job):
         self._informed = context.fence.confirmations
         self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
         self.rejoined = 0
-        self.tasks = (BackgroundTask("rejoining", self.look, every(context.clock, EVERY_S), waits_first=False),)
+        self.tasks = (BackgroundTask("rejoining", self.run_pass, every(context.clock, EVERY_S), waits_first=False),)
 
     def start(self) -> None:
         if self._store.disks.behind:
@@ -86,7 +86,7 @@ class Rejoiner(Job):
         yield metrics.REJOIN_SLOTS_BEHIND.of(self._context.slots_behind())
         yield metrics.REJOIN_PATHS.of(self.rejoined)
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Catch up, if this node is behind; raises NotReady while nodes that it needs are down."""
         if not self._store.disks.behind:
             return
@@ -112,10 +112,10 @@ class Rejoiner(Job):
         await self._back(read, pages)
 
     async def trace_loss(self) -> str:
-        """Trace once that this life has begun, if it is not the first; returns the event's id, "" without tracing.
+        """Trace the start of a disk generation after the first, once; returns the event's id, "" without tracing.
 
-        This must be the first event of the life, also on a node that is no replica: it lost the ballot rounds it had
-        used.
+        This must be the first event of the disk generation, also on a node that is no replica: it lost the ballot
+        rounds it had used.
         """
         store, disk_generation = self._store, self._store.records.disk_generation
         if disk_generation == FIRST_DISK_GENERATION:
@@ -163,7 +163,7 @@ class Rejoiner(Job):
         responses = await asyncio.gather(*(ask(node) for node in others), return_exceptions=True)
         for node, response in zip(others, responses, strict=True):
             if isinstance(response, AmberioError):
-                log.info("does not list its paths", peer=node, reason=str(response))
+                log.info("could not list the paths of a peer", peer=node, reason=str(response))
             elif isinstance(response, BaseException):
                 raise response
         return pages
@@ -225,7 +225,7 @@ def _highest(floors: Iterable[Register]) -> Register:
     return highest if highest.promised else UNPROMISED
 
 
-async def fetch_uploaded(context: NodeContext, requests: Requests, calls: Calls) -> None:
+async def fetch_uploaded(context: NodeContext, requests: RequestHandlers, calls: MoveCalls) -> None:
     """Fetch the parts of unfinished uploads. No head in their slot refers to them, so nothing else does.
 
     Call this once the heads are taken over. A part that cannot be fetched does not keep the node out. Stripes need none
@@ -240,10 +240,10 @@ async def fetch_uploaded(context: NodeContext, requests: Requests, calls: Calls)
         try:
             await requests.uploads.have(slot, context.topology.groups[slot], [PartRef(digest, 0)])
         except AmberioError as error:
-            log.warning("a part of an upload is not fetched", slot=slot, digest=digest, reason=str(error))
+            log.warning("could not fetch a part of an upload", slot=slot, digest=digest, reason=str(error))
 
 
-async def _only_elsewhere(context: NodeContext, calls: Calls) -> set[Part]:
+async def _only_elsewhere(context: NodeContext, calls: MoveCalls) -> set[Part]:
     """The parts of the lost slots that another replica has, and this one lacks."""
     topology = context.topology
     lost = sorted(context.store.disks.behind.intersection(topology.slots))

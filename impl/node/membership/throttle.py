@@ -1,6 +1,6 @@
 """Keeps copying and verifying below the rate that operators have set, and to the time that clients leave.
 
-Work comes in short batches, one at a time. After each, the worker rests: not at all in an idle cluster, and for longer
+Work comes in short batches, one at a time. After each, the worker pauses: not at all in an idle cluster, and for longer
 the busier the busiest node is with requests. It never stops, as missing copies are a risk, too.
 """
 
@@ -13,10 +13,10 @@ from impl.cluster.endpoint import Epochs
 from impl.environment import Clock
 
 BURST_S: Final = 0.05
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 SHARE_MIN: Final = 0.15
 """The share of the time that a worker takes even from clients that leave none."""
-REST_S_MAX: Final = 0.5
+PAUSE_S_MAX: Final = 0.5
 """A batch that took long has waited for a node or a slow disk, and used little."""
 
 
@@ -27,7 +27,7 @@ class Throttle:
         self._epochs = epochs
         self._clock = clock
         self._ask_load = ask_load
-        self._owed_bytes = 0.0
+        self._debt_bytes = 0.0
         self._paid_s = clock.monotonic_s()
         self._load = 0.0
         self._ask_at_s = self._paid_s
@@ -35,21 +35,21 @@ class Throttle:
 
     async def spend(self, size_bytes: int) -> None:
         """Account for bytes that were moved, and wait until the rate allows more."""
-        self._owed_bytes += size_bytes
-        while (wait_s := self._owed_s()) > BURST_S:
-            await self._clock.sleep(min(wait_s, LOOK_S))
+        self._debt_bytes += size_bytes
+        while (wait_s := self._debt_s()) > BURST_S:
+            await self._clock.sleep(min(wait_s, POLL_S))
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[None]:
-        """A context for one batch, which ends with the rest that clients are due. Call `spend` outside of it."""
+        """A context for one batch, which ends with the pause that clients are due. Call `spend` outside of it."""
         began_s = self._clock.monotonic_s()
         if began_s >= self._ask_at_s and (self._asking is None or self._asking.done()):
-            self._ask_at_s = began_s + LOOK_S
+            self._ask_at_s = began_s + POLL_S
             self._asking = asyncio.get_running_loop().create_task(self._ask())  # a slow node must not hold up the work
         yield
         if self._load:
             share = max(SHARE_MIN, 1 - self._load)
-            await self._clock.sleep(min(REST_S_MAX, (self._clock.monotonic_s() - began_s) * (1 / share - 1)))
+            await self._clock.sleep(min(PAUSE_S_MAX, (self._clock.monotonic_s() - began_s) * (1 / share - 1)))
 
     def close(self) -> None:
         """Stop asking for the load."""
@@ -59,8 +59,8 @@ class Throttle:
     async def _ask(self) -> None:
         self._load = await self._ask_load()
 
-    def _owed_s(self) -> float:
+    def _debt_s(self) -> float:
         now_s, bytes_per_s = self._clock.monotonic_s(), self._epochs.current.pace.bytes_per_s
-        self._owed_bytes = max(0.0, self._owed_bytes - (now_s - self._paid_s) * bytes_per_s)
+        self._debt_bytes = max(0.0, self._debt_bytes - (now_s - self._paid_s) * bytes_per_s)
         self._paid_s = now_s
-        return self._owed_bytes / bytes_per_s
+        return self._debt_bytes / bytes_per_s

@@ -1,13 +1,16 @@
 """A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/membership/Membership.tla.
 
-It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch for good. So whatever
-was or will be decided in an earlier epoch is on one of their disks. From them it takes
+It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch permanently. So
+whatever was or will be decided in an earlier epoch is on one of their disks. From them it takes
 
 1. the floors, so that what was forgotten stays so, and generations go on;
 2. all parts, named by a head or not: an upload may be in progress;
-3. each path: in batches, if a quorum agrees on its head (`copier.py`), and otherwise by a full round of its register.
+3. each path: in batches, if a quorum agrees on its head (`transfer.py`), and otherwise by a full round of its register.
 
 Nothing of this is recorded. After an error it goes on where it was; after a restart it begins again, and keeps parts.
+
+The source only reads for a batch, with one message to each replica. The rule is `on_copy` in
+`impl/protocol/membership.py`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -15,26 +18,29 @@ from contextlib import suppress
 from typing import Final
 
 from impl.errors import NeverWritten, NotReady, PeerError
-from impl.model import UNPROMISED, Register
+from impl.model import UNPROMISED, Head, Register
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.membership.calls import (
-    Calls,
     CheckPart,
     Floors,
     GetFloors,
     ListParts,
     ListPaths,
-    Paths,
-    Progress,
+    MoveCalls,
+    MoveProgress,
+    PathPage,
+    ReadRows,
+    States,
     outcomes,
 )
-from impl.node.membership.copier import Copier
 from impl.node.membership.throttle import Throttle
+from impl.node.replica import records
+from impl.node.replica.part_pinning import PartPinning
 from impl.protocol import events
-from impl.protocol.acceptor import raised_floor
-from impl.protocol.membership import receivers
-from impl.protocol.messages import GRANT_MS
+from impl.protocol.acceptor import Step, raised_floor
+from impl.protocol.membership import AgreedCopy, agreed_on, on_copy, receivers
+from impl.protocol.messages import GRANT_MS, State
 
 FAILED_MAX: Final = 10_000
 """How many paths that cannot be copied are passed over, and tried again at the end."""
@@ -42,7 +48,58 @@ PATH_BYTES_MIN: Final = 4 * 1024
 """What a path counts against the rate at least: a page of the database."""
 
 
-class Transfer:
+class Copier:
+    """Copies rows to this node."""
+
+    def __init__(self, context: NodeContext, pinning: PartPinning, calls: MoveCalls) -> None:
+        self._store = context.store
+        self._locate = context.topology.locate
+        self._epochs = context.epochs
+        self._reads = context.topology.read_ids("m")
+        self._pinning = pinning
+        self._fence = context.fence
+        self._calls = calls
+
+    async def copy(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> dict[str, Head | None]:
+        """Copy those of the paths that are at rest, and return their heads.
+
+        `fenced` has the nodes that have recorded the current move, each with the slots whose floors it has given.
+        """
+        read, reply_epoch, move = next(self._reads), self._fence.epoch, self._epochs.current.move
+        asked: dict[str, list[tuple[str, bool]]] = {node: [] for node in fenced}
+        wanted = {}
+        for path in paths:
+            slot, group = self._locate(path)
+            if holders := [node for node in group.source.nodes if slot in fenced.get(node, ())]:
+                donor = holders[slot % len(holders)]
+                wanted[path] = slot, group.source, donor
+                for node in holders:
+                    asked[node].append((path, node == donor))
+        calls = {node: self._calls.ask(node, ReadRows(read, rows), States) for node, rows in asked.items() if rows}
+        responses, _ = await outcomes(calls)
+        steps = {}
+        for path, (slot, source, donor) in wanted.items():
+            states: dict[str, State] = {node: of[path] for node, of in responses.items() if path in of}
+            if (agreed := agreed_on(move, read, source, states, donor)) is not None:
+                steps[path] = self._store_row(path, slot, agreed, reply_epoch)
+        stored, _ = await outcomes(steps)  # the round that follows a failure reports the reason
+        return {path: register.head for path, register in stored.items() if register is not None}
+
+    async def _store_row(self, path: str, slot: int, agreed: AgreedCopy, reply_epoch: int) -> Register | None:
+        def decide(register: Register) -> Step:
+            if reply_epoch != self._fence.epoch:  # a later epoch, or a node has lost its disk
+                return Step(register, False, None)
+            return on_copy(register, dict(self._store.registers.floors((slot,))).get(slot, UNPROMISED), path, agreed)
+
+        async with self._pinning.held(path, agreed.head):
+            committed = await self._store.registers.apply(path, slot, decide)
+        if not committed.taken:
+            return None
+        records.take_over(self._store.registers, path, slot, agreed.states.values())
+        return committed.register
+
+
+class SlotTransfer:
     """This node's share of the current move."""
 
     def __init__(
@@ -50,9 +107,9 @@ class Transfer:
         context: NodeContext,
         coordinator: Coordinator,
         copier: Copier,
-        calls: Calls,
+        calls: MoveCalls,
         throttle: Throttle,
-        progress: Progress,
+        progress: MoveProgress,
     ) -> None:
         self._advanced = context.settings.advanced
         self._context = context
@@ -99,8 +156,8 @@ class Transfer:
         if membership.move != self.move or membership.pace.is_paused:
             raise NotReady("the move is paused, or was abandoned")
 
-    def _check_quorums(self, answered: Collection[str], failures: list[str]) -> None:
-        if self._node_id not in answered or not all(each.is_quorum(answered) for each in self._source_sets):
+    def _check_quorums(self, responded: Collection[str], failures: list[str]) -> None:
+        if self._node_id not in responded or not all(each.is_quorum(responded) for each in self._source_sets):
             raise NotReady(f"too few nodes say what they hold: {'; '.join(failures)}")
 
     async def _take_floors(self) -> None:
@@ -153,7 +210,10 @@ class Transfer:
         """Copy the next paths, as far as all pages go; returns where that is, None at the end."""
         async with self._throttle.batch():
             pages, failures = await outcomes(
-                {node: self._calls.ask(node, ListPaths(slots, after), Paths) for node, slots in self._slots_of.items()}
+                {
+                    node: self._calls.ask(node, ListPaths(slots, after), PathPage)
+                    for node, slots in self._slots_of.items()
+                }
             )
         self._check_quorums(pages, failures)
         until = min((end for _, end in pages.values() if end is not None), default=None)

@@ -56,14 +56,14 @@ class Cutter:
     """Takes the chunks of one body in order. A body of up to `inline_bytes_max` is kept whole, for the head."""
 
     def __init__(
-        self, room: Budget, wait_s: float, put: Put, inline_bytes_max: int, advanced: AdvancedSettings
+        self, budget: Budget, wait_s: float, put: Put, inline_bytes_max: int, advanced: AdvancedSettings
     ) -> None:
         self._advanced = advanced
         self.size_bytes = 0
         self._wait_s = wait_s
         self._put = put
         self._inline_bytes_max = inline_bytes_max
-        self._loan = room.loan(self._cut_early)
+        self._loan = budget.loan(self._cut_early)
         self._chunks: list[bytes] = []
         self._chunks_bytes = 0
         self._small = 0

@@ -29,7 +29,7 @@ class _Lane:
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     async def enter(self, size_bytes: int) -> None:
-        """Wait until there is room for this many bytes."""
+        """Wait until this many more bytes may be sent."""
         if not self._waiting and self._fits(size_bytes):
             self.size_bytes += size_bytes
             return
@@ -55,7 +55,7 @@ class _Lane:
 
 
 class Lanes:
-    """Bounds the bytes in flight to each node. `wait_s` is how long a part may wait for room."""
+    """Bounds the bytes in flight to each node. `wait_s` is how long a part may wait to be sent."""
 
     def __init__(self, wait_s: float, advanced: AdvancedSettings) -> None:
         self._advanced = advanced

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
-from impl.budget import Budget
+from impl.budget import TIMEOUT_S, Budget
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -29,9 +29,9 @@ from impl.errors import (
 )
 from impl.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
-from impl.node.limits import USUAL_MEMORY, Memory
+from impl.node.interface import BodySource
+from impl.node.limits import USUAL_MEMORY, MemoryLimits
 from impl.node.parts.cutting import Cutter
-from impl.node.parts.lent_part import GOING_ON_S, LentPart
 from impl.node.parts.spreading import Spreading
 from impl.storage.parts import sha256
 
@@ -40,19 +40,11 @@ HEDGE_S: Final = 1.0
 
 Source = Callable[[PartRef], Awaitable[bytes]]
 """Fetches a part that no replica has from elsewhere; its digest is verified already."""
+GOING_ON_S: Final = 60.0
+"""How long a download that has begun may wait for memory: it is too late for a 503, it can only be cut off."""
 
 
-class BodySource(Protocol):
-    """A request body as it arrives. `size_bytes` is None if the client did not declare it."""
-
-    size_bytes: int | None
-
-    async def read(self) -> bytes:
-        """The next piece, b"" at the end; raises BodyCutShort if the client stops before its declared length."""
-        ...
-
-
-class Stripes(Protocol):
+class StripeAccess(Protocol):
     """See impl/node/erasure/stripes.py."""
 
     def code_of(self, path: str, slot: int) -> Code | None: ...
@@ -70,7 +62,7 @@ async def unless_replaced(
     path: str,
     head: Head,
     body: AsyncGenerator[bytes | memoryview, None],
-    look: Callable[[str], Awaitable[Head | None]],
+    read_head: Callable[[str], Awaitable[Head | None]],
 ) -> AsyncGenerator[bytes | memoryview, None]:
     """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
 
@@ -82,7 +74,7 @@ async def unless_replaced(
             async for piece in body:
                 yield piece
         except ChecksumMismatch:
-            now = await look(path)
+            now = await read_head(path)
             if now is not None and now.generation == head.generation and not _is_recoded(head, now):
                 raise
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
@@ -92,7 +84,7 @@ class Uploads:
     """Splits bodies into parts, and reads them back."""
 
     def __init__(
-        self, context: NodeContext, stripes: Stripes, *, object_bytes_max: int, memory: Memory = USUAL_MEMORY
+        self, context: NodeContext, stripes: StripeAccess, *, object_bytes_max: int, memory: MemoryLimits = USUAL_MEMORY
     ) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
@@ -104,14 +96,14 @@ class Uploads:
         self._groups = context.topology.groups  # they change in place: a slot may move while a body is in transit
         self._stripes = stripes
         self._spreading = Spreading(self._put_at, context.timing.part_s, context.settings.advanced)
-        self._write_room = Budget(memory.uploads_bytes_max, "bytes for uploads")
-        self._read_room = Budget(memory.downloads_bytes_max, "bytes for downloads")
+        self._write_budget = Budget(memory.uploads_bytes_max, "bytes for uploads")
+        self._read_budget = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
     def in_use(self) -> dict[str, int]:
         """The resources that uploads and downloads share."""
         return {
-            "upload_bytes": self._write_room.held_bytes,
-            "download_bytes": self._read_room.held_bytes,
+            "upload_bytes": self._write_budget.held_bytes,
+            "download_bytes": self._read_budget.held_bytes,
             "bytes_to_replicas": self._spreading.in_flight_bytes,
         }
 
@@ -139,7 +131,7 @@ class Uploads:
                 stored_on = now
             return None
 
-        cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max, self._advanced)
+        cutter = Cutter(self._write_budget, self._timing.request_s, put, inline_bytes_max, self._advanced)
         try:
             while chunk := await source.read():
                 if cutter.size_bytes + len(chunk) > self._object_bytes_max:
@@ -178,15 +170,15 @@ class Uploads:
         def lend(ref: PartRef, first: int, last: int) -> LentPart:
             if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
                 some = partial(self._stripes.read, slot, ref, range(first, last), source)
-                return LentPart(self._read_room, range(first, last), some, ref.size_bytes)
+                return LentPart(self._read_budget, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
             if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
-                return LentPart(self._read_room, range(ref.size_bytes), whole)
+                return LentPart(self._read_budget, range(ref.size_bytes), whole)
 
             async def span() -> bytes:
                 return await self._parts.get_span(slot, ref.digest, range(first, last)) or (await whole())[first:last]
 
-            return LentPart(self._read_room, range(first, last), span)
+            return LentPart(self._read_budget, range(first, last), span)
 
         try:
             for index, (ref, first, last) in enumerate(wanted):
@@ -209,7 +201,7 @@ class Uploads:
 
         Raises ChecksumMismatch, NoQuorum, DiskFull.
         """
-        loan = self._read_room.loan(lambda: True)
+        loan = self._read_budget.loan(lambda: True)
         for ref in refs:
             try:
                 await loan.take(self._advanced.part_bytes, self._timing.part_s)
@@ -222,7 +214,7 @@ class Uploads:
 
         On return it is as durable as after a write. Raises ChecksumMismatch, NoQuorum, DiskFull, Overloaded.
         """
-        loan = self._read_room.loan(lambda: True)
+        loan = self._read_budget.loan(lambda: True)
         try:
             await loan.take(self._advanced.part_bytes, self._timing.part_s)
             if ref.code is None:
@@ -267,7 +259,7 @@ class Uploads:
                     await self._parts.put(slot, ref.digest, [part], verified=True)
                 return part
             except AmberioError as error:
-                # missing, or corrupt (the store has counted it and moved it aside), or the disk fails: ask the others
+                # missing, or corrupt (the store has counted it and quarantined it), or the disk fails: ask the others
                 is_lost = isinstance(error, NeverWritten | ChecksumMismatch)
                 reasons.append(f"{self._node_id}: {error}")
         others = self._prefer([node for node in group.nodes if node != self._node_id])
@@ -293,7 +285,7 @@ class Uploads:
             except ArchiveError as error:
                 is_lost = is_lost and isinstance(error, NotInArchive | ArchiveCorrupted)
                 reasons.append(f"the archive: {error}")
-        message = f"part {ref.digest} could not be had: {'; '.join(reasons)}"
+        message = f"part {ref.digest} could not be fetched: {'; '.join(reasons)}"
         raise ChecksumMismatch(message) if is_lost else NoQuorum(message)
 
     async def _fetch(self, slot: int, digest: str, node: str) -> list[bytes]:
@@ -329,8 +321,11 @@ async def _hedged(
             if left:
                 pending.append(asyncio.create_task(ask(left.pop(0))))
             await asyncio.wait(pending, timeout=HEDGE_S if left else None, return_when=asyncio.FIRST_COMPLETED)
-            answered, pending = [task for task in pending if task.done()], [task for task in pending if not task.done()]
-            for task in answered:
+            responded, pending = (
+                [task for task in pending if task.done()],
+                [task for task in pending if not task.done()],
+            )
+            for task in responded:
                 yield task.result()
     finally:
         for task in pending:
@@ -352,3 +347,63 @@ def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple
             overlapping.append((ref, first, last))
         offset += ref.size_bytes
     return overlapping
+
+
+class LentPart:
+    """A part kept in memory for one download, until its client is slow and others need the memory.
+
+    `fetch` reads and verifies its bytes `span`, again if they were dropped meanwhile.
+
+    `size_bytes` is the memory that this takes, if that is more than the span.
+    """
+
+    def __init__(self, budget: Budget, span: range, fetch: Callable[[], Awaitable[bytes]], size_bytes: int = 0) -> None:
+        self._loan = budget.loan(self._drop)
+        self._first = span.start
+        self._size_bytes = size_bytes or len(span)
+        self._fetch = fetch
+        self._part: bytes | None = None
+        self._reading: asyncio.Task[bytes] | None = None
+        self._idle_since_s = 0.0
+
+    async def piece(self, start: int, end: int, wait_s: float) -> bytes:
+        """A copy of the bytes [start, end), so that the part can be dropped. Raises Overloaded, or as `fetch`."""
+        if self._part is None and self._reading is None:
+            await self._loan.take(self._size_bytes, wait_s)
+            self._begin()
+        part = self._part
+        if part is None:
+            assert self._reading is not None
+            part = await self._reading
+        self._idle_since_s = asyncio.get_running_loop().time()
+        return part[start - self._first : end - self._first]
+
+    def read_ahead(self) -> None:
+        """Start reading the part if there is memory to spare."""
+        if self._loan.take_now(self._size_bytes):
+            self._begin()
+
+    def close(self) -> None:
+        """Drop the part, and release its memory."""
+        if self._reading is not None:
+            self._reading.cancel()
+        self._part = self._reading = None
+        self._loan.give_back()
+
+    def _begin(self) -> None:
+        self._reading = asyncio.get_running_loop().create_task(self._read())
+        self._reading.add_done_callback(lambda reading: reading.cancelled() or reading.exception())
+
+    async def _read(self) -> bytes:
+        self._part = part = await self._fetch()
+        self._reading = None
+        self._idle_since_s = asyncio.get_running_loop().time()
+        return part
+
+    def _drop(self) -> bool:
+        """Others need the memory: release it, unless the client has read from the part just now."""
+        if self._part is None or asyncio.get_running_loop().time() - self._idle_since_s < TIMEOUT_S:
+            return False
+        self._part = None
+        self._loan.give_back()
+        return True

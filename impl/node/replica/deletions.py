@@ -16,7 +16,7 @@ from impl.model import Ballot
 from impl.node.context import NodeContext
 
 EVERY_S: Final = 1.0
-REST_S: Final = 0.01
+PAUSE_S: Final = 0.01
 """The pause after each page, so that others can use the disk."""
 GATHER_S: Final = 0.05
 """How long to collect chosen deletions into a batch; meanwhile, the last replicas accept them."""
@@ -38,7 +38,7 @@ class DeletionAgreement(Job):
         self._has_chosen = asyncio.Event()
         self._fence = context.fence
         self.tasks = (
-            BackgroundTask("agreement", self.look, every(context.clock, EVERY_S), waits_first=False),
+            BackgroundTask("agreement", self.run_pass, every(context.clock, EVERY_S), waits_first=False),
             BackgroundTask("chosen deletions", self.send, self.until_chosen, waits_first=True),
         )
 
@@ -70,7 +70,7 @@ class DeletionAgreement(Job):
         if own:
             await self._queries.agree_on_deletions(own)
 
-    async def look(self) -> None:
+    async def run_pass(self) -> None:
         """Ask the other replicas about each deletion not known to be on a quorum. Raises DiskFull, InternalError.
 
         Those of which this node is the preferred replica come first; others may report the rest in the meantime.
@@ -83,7 +83,7 @@ class DeletionAgreement(Job):
                 agreed = await self._agreed(ours)
                 if agreed:
                     await self._send(agreed)
-                await self._clock.sleep(REST_S)
+                await self._clock.sleep(PAUSE_S)
 
     async def _agreed(self, page: Sequence[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
         """Those deletions that a write quorum has accepted at the same ballot."""

@@ -10,7 +10,7 @@ from impl.storage.parts import PartStore
 from impl.storage.store import Store
 
 
-class Local:
+class LocalReplica:
     """The registers and parts on this node's disks."""
 
     def __init__(self, store: Store, parts: PartStore, advanced: AdvancedSettings) -> None:

@@ -35,14 +35,14 @@ import structlog
 from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, DiskFull, NotInArchive, NotReady, RegisterLost
 from impl.model import NULL_VERSION, UNPROMISED, UPLOAD_PARTS_START, Head, PartRef, Register, replicated
 from impl.node.context import NodeContext
-from impl.node.erasure.names import Names
+from impl.node.erasure.names import StripePinning
 from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.grants import Grants
 from impl.protocol.messages import LEASED
 from impl.protocol.striping import stripes_of
 
-LOOK_AGAIN_S: Final = 0.05
-LOOKS: Final = 8
+RECHECK_S: Final = 0.05
+RECHECKS: Final = 8
 """How often, and at which interval, a replica checks for parts that are on their way to it before it asks for them."""
 
 
@@ -63,7 +63,7 @@ class PartPinning:
         self,
         context: NodeContext,
         uploads: Uploads,
-        stripes: Names,
+        stripes: StripePinning,
         grants: Grants,
         *,
         in_archive: Callable[[str, Head], Source | None],
@@ -82,17 +82,17 @@ class PartPinning:
         self._on_accepted = on_accepted
 
     def held(
-        self, path: str, head: Head | None, looks: int = 0, *, may_be_lost: bool = False
+        self, path: str, head: Head | None, rechecks: int = 0, *, may_be_lost: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """A context in which a head may be accepted: every part of it is here and stays, and nobody holds a lease.
 
-        A missing part may be on its way, so it is looked for `looks` more times before another replica is asked. With
-        `may_be_lost`, a part that exists nowhere any more is not required. Raises NotReady if a part cannot be fetched,
-        DiskFull, InternalError if the disk fails.
+        A missing part may be on its way, so it is looked for `rechecks` more times before another replica is asked.
+        With `may_be_lost`, a part that exists nowhere any more is not required. Raises NotReady if a part cannot be
+        fetched, DiskFull, InternalError if the disk fails.
         """
         parts: AbstractAsyncContextManager[None] = nullcontext()
         if head is not None and names_parts(path, head):
-            parts = self._with_parts(path, head, looks, may_be_lost)
+            parts = self._with_parts(path, head, rechecks, may_be_lost)
             if stripes := stripes_of(head):
                 parts = self._with_stripes(path, head, stripes, parts, may_be_lost)
         waits = self._without_leases(path, parts) if path.startswith(LEASED) else parts
@@ -113,7 +113,7 @@ class PartPinning:
             yield
 
     @asynccontextmanager
-    async def _with_parts(self, path: str, head: Head, looks: int, may_be_lost: bool) -> AsyncIterator[None]:
+    async def _with_parts(self, path: str, head: Head, rechecks: int, may_be_lost: bool) -> AsyncIterator[None]:
         named = {ref.digest: ref for version in head.versions for ref in replicated(version.parts)}
         slot, _ = self._locate(path)
         self._parts.hold(slot, named)
@@ -122,10 +122,10 @@ class PartPinning:
             relied_on = _relied_on(own, head)
             needed = [ref for digest, ref in named.items() if digest not in relied_on]
             if needed:
-                missing = await self._still_missing(slot, needed, looks)
+                missing = await self._still_missing(slot, needed, rechecks)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
-            if doubted := _invalidated(own, head):
-                missing = await self._missing(slot, doubted)
+            if invalidated := _invalidated(own, head):
+                missing = await self._missing(slot, invalidated)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
             yield
             self._on_accepted(path, head)
@@ -169,12 +169,12 @@ class PartPinning:
 
         return either
 
-    async def _still_missing(self, slot: int, needed: list[PartRef], looks: int) -> list[PartRef]:
+    async def _still_missing(self, slot: int, needed: list[PartRef], rechecks: int) -> list[PartRef]:
         missing = await self._missing(slot, needed)
-        for _ in range(looks):
+        for _ in range(rechecks):
             if not missing:
                 break
-            await self._clock.sleep(LOOK_AGAIN_S)
+            await self._clock.sleep(RECHECK_S)
             missing = await self._missing(slot, missing)
         return missing
 

@@ -1,4 +1,4 @@
-"""Copies from other replicas what they have recorded about a path's archive copy (spec: Confirm, told).
+"""Copies from other replicas what they have recorded about a path's archive copy (spec: Confirm, learned).
 
 The node that ships a head notifies the other replicas once. A replica that was down then, or got the head later, would
 count it as unshipped, and refuse writes because of a lag that does not exist. So each head that is taken over comes
@@ -32,7 +32,7 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
             registers.apply_then(path, slot, refuse, lambda _: None)
 
 
-class Records:
+class ArchiveRecords:
     """Asks other replicas for their records."""
 
     def __init__(self, context: NodeContext) -> None:

@@ -18,7 +18,7 @@ from impl.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overload
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
 from impl.node.context import NodeContext
 from impl.node.replica.grants import Grants
-from impl.node.replica.part_pinning import LOOKS, PartPinning, names_parts
+from impl.node.replica.part_pinning import RECHECKS, PartPinning, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
 from impl.protocol.garbage import may_have_accepted
@@ -82,10 +82,10 @@ class Replica(Job):
         slot = self._slot_of(request.path)
         if isinstance(request, Prepare):
             promise = partial(on_prepare, request=request)
-            self._store.registers.apply_then(request.path, slot, promise, partial(_answer, respond, True))
+            self._store.registers.apply_then(request.path, slot, promise, partial(_respond_with, respond, True))
         else:
             accept = partial(on_accept, request=request)
-            self._store.registers.apply_then(request.path, slot, accept, partial(_answer, respond, False))
+            self._store.registers.apply_then(request.path, slot, accept, partial(_respond_with, respond, False))
 
     async def _accept(self, request: Accept, respond: Respond) -> None:
         """Accept a head once its parts are here, and its read leases have ended."""
@@ -93,14 +93,14 @@ class Replica(Job):
         try:
             if self._is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
-            async with self._pinning.held(request.path, request.head, LOOKS):
+            async with self._pinning.held(request.path, request.head, RECHECKS):
                 committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
-        except Exception as error:  # the coordinator must get an answer, whatever went wrong
+        except Exception as error:  # the coordinator must get an answer, whatever failed
             if not isinstance(error, AmberioError):
                 log.exception("a head could not be accepted", path=request.path)
             respond(failure(as_ours(error)))
             return
-        _answer(respond, False, committed)
+        _respond_with(respond, False, committed)
 
     async def close(self) -> None:
         """Cancel heads that wait for their parts; this is as harmless as a crash there."""
@@ -151,7 +151,7 @@ class Replica(Job):
         try:
             await self._store.queries.agree_on_deletions(deletions)
         except AmberioError as error:
-            log.debug("chosen deletions are not marked", reason=str(error))  # the next pass finds them again
+            log.debug("could not record chosen deletions", reason=str(error))  # the next pass finds them again
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
         """The paths among these deletions that this replica has not accepted at the given ballots."""
@@ -262,7 +262,7 @@ def _with_grant(respond: Respond, report: Reply) -> None:
     respond(msgspec.structs.replace(report, is_granted=True))
 
 
-def _answer(respond: Respond, with_head: bool, committed: Committed | AmberioError) -> None:
+def _respond_with(respond: Respond, with_head: bool, committed: Committed | AmberioError) -> None:
     if isinstance(committed, AmberioError):
         respond(failure(committed))
         return

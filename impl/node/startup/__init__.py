@@ -1,1 +1,1 @@
-"""How a node is initialised, recovers, is wired together, and shuts down."""
+"""How a node opens its disks, and finds out from its peers whether they are new, lost or rolled back."""

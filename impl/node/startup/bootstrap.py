@@ -1,19 +1,21 @@
 """Decides a starting node's disk generation: is its disk new, or was an earlier one lost?
 
-*A disk with data* may be an old copy, restored from a backup, that lacks recent promises and accepted heads. So a
-starting node asks all others how far its disks had come (impl/storage/watermarks.py). An old copy is set aside, which
-leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are normal, and some node
-may be down. So an old copy goes undetected while all nodes that know better are unreachable.
+*A disk with data* may be rolled back, restored from a backup, that lacks recent promises and accepted heads. So a
+starting node asks all others how far its disks had come (impl/storage/watermarks.py). A rolled-back disk is
+quarantined, which leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are
+normal, and some node may be down. So a rolled-back disk goes undetected while all nodes that know better are
+unreachable.
 
 *An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all others
-which of its lives they know. They know every life in which it may have voted, as a link records the life before it
-carries any message (impl/cluster/disk_generations.py). Once enough have answered (`rejoining.may_decide`), the node
-begins the life after the highest one reported, or the first if none was. In a later life, the slots that were lost are
-behind. If the node has other disks with data, the same answers show whether those are old copies.
+which of its disk generations they know. They know every disk generation in which it may have voted, as a link records
+the disk generation before it carries any message (impl/cluster/disk_generations.py). Once enough have answered
+(`rejoining.may_decide`), the node begins the disk generation after the highest one reported, or the first if none was.
+In a later disk generation, the slots that were lost are behind. If the node has other disks with data, the same answers
+show whether those were rolled back.
 
 Uninitialised nodes answer as well, so to create a cluster it is enough to start all its nodes. An operator who knows
 that a disk is new may say so instead (`start --init`). If a start is killed here, its decision is either durable or
-not. If not, the next start asks again; at worst, the number of a life is skipped.
+not. If not, the next start asks again; at worst, the number of a disk generation is skipped.
 """
 
 import asyncio
@@ -46,29 +48,29 @@ AGAIN_S: Final = 0.1
 SOON_S: Final = 0.01
 LOG_EVERY_S: Final = 10.0
 """How often to log which nodes this one is waiting for."""
-CLOSE_REASON: Final = "this node has asked what it must know to start, and connects again to serve"
+CLOSE_REASON: Final = "bootstrap is complete; this node reconnects to serve"
 
 log = structlog.get_logger(__name__)
 
 
 def begin_first_disk_generation(store: Store, node_id: str) -> None:
-    """Begin the first life: the operator says that the disks are new. Raises ConfigError if one was used, DiskFull."""
+    """Begin the first disk generation, as the operator asks. Raises ConfigError if a disk was used, DiskFull."""
     if store.records.disk_generation:
         raise ConfigError(
-            f"a disk of {node_id} is empty, but another one is not, so it is none that is new; start without --init"
+            f"a disk of {node_id} is empty, but another one is not, so the node is not new; start without --init"
         )
     store.records.initialise(FIRST, ())
 
 
 def begin_disk_generation(store: Store, topology: Topology, reported: Collection[int]) -> None:
-    """Begin the life after the highest that this node or any other knows of. Raises DiskFull."""
+    """Begin the disk generation after the highest that this node or any other knows of. Raises DiskFull."""
     disk_generation = 1 + max((store.records.disk_generation, *reported))
     lost: list[int] = []
     if disk_generation > FIRST:
         # also slots that it does not hold: it may have gained them in an epoch that it has yet to learn of
         lost = [slot for slot in range(len(topology.groups)) if store.records.is_lost(slot)]
         log.warning(
-            "a disk was lost: what it held is to be caught up",
+            "a disk was lost; recovering its slots from other nodes",
             disk_generation=disk_generation,
             slots=len({*lost} & {*topology.slots}),
         )
@@ -76,7 +78,7 @@ def begin_disk_generation(store: Store, topology: Topology, reported: Collection
 
 
 class Uninitialised:
-    """An uninitialised node: it does not know yet which life it is in, or whether its disks are old copies."""
+    """A node that does not know yet which disk generation it is in, or whether its disks were rolled back."""
 
     def __init__(
         self,
@@ -115,10 +117,10 @@ class Uninitialised:
         self._groups = topology.groups
         self._others = topology.others
         self._clock = clock
-        self._answers: dict[str, DiskGeneration] = {}
+        self._responses: dict[str, DiskGeneration] = {}
         self._presenting = Presenting()
         self._peers = Peers(endpoint, dialled_at)
-        self._door = PeerListener(endpoint, self._others, None, self._peers.dialled_by)
+        self._listener = PeerListener(endpoint, self._others, None, self._peers.dialled_by)
         self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
 
     def _addresses(self) -> Mapping[str, tuple[str, int]]:
@@ -127,8 +129,8 @@ class Uninitialised:
         return addresses(self._settings, self.epochs.current, (node for node in nodes if node != self.topology.node_id))
 
     def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
-        """Take over a connection on which another node wants a link (door.py)."""
-        self._door.upgrade(request, transport, leftover)
+        """Take over a connection on which another node wants a link (impl/cluster/listener.py)."""
+        self._listener.upgrade(request, transport, leftover)
 
     def open(self) -> None:
         """Start connecting to the others."""
@@ -137,7 +139,7 @@ class Uninitialised:
     @property
     def why(self) -> str:
         """For operators: why the node does not serve, and which nodes it waits for."""
-        heard = self._answers if self.has_agreed_settings else self._agreeing
+        heard = self._responses if self.has_agreed_settings else self._agreeing
         silent = [node for node in self._others if node not in heard]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.unreachable().items() if node in silent)
         if self._store.records.is_initialised and not self.has_agreed_settings:
@@ -148,7 +150,7 @@ class Uninitialised:
             )
         if self._store.records.is_initialised:
             return (
-                f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
+                f"{self._node_id} asks the others whether its disks were rolled back, and waits briefly for "
                 f"{', '.join(silent)}"
             )
         if not self.topology.is_serving:
@@ -170,7 +172,7 @@ class Uninitialised:
     def _agreeing(self) -> Mapping[str, bool]:
         if self._agreed.is_withdrawn:
             return self._presenting.agreeing
-        return {node: response.is_serving for node, response in self._answers.items()}
+        return {node: response.is_serving for node, response in self._responses.items()}
 
     async def agree_on_settings(self) -> None:
         """Wait until `has_agreed_settings`, however long that takes."""
@@ -179,22 +181,22 @@ class Uninitialised:
     async def has_compared(self, within_s: float) -> bool:
         """Ask the others how far this node's disks had come; False if some still may answer after `within_s`."""
         end_s = self._clock.monotonic_s() + within_s
-        while not self._have_all_answered:
+        while not self._have_all_responded:
             left_s = end_s - self._clock.monotonic_s()
             if left_s <= 0:
                 return False
-            await asyncio.gather(*(self._ask(node, left_s) for node in self._others if node not in self._answers))
+            await asyncio.gather(*(self._ask(node, left_s) for node in self._others if node not in self._responses))
             await self._clock.sleep(SOON_S)
         return True
 
     @property
     def rolled_back_disks(self) -> Collection[int]:
-        """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
-        if any(response.disk_generation > self._store.records.disk_generation for response in self._answers.values()):
+        """This node's disks that peers report as rolled back; all of them if it has begun a later disk generation."""
+        if any(response.disk_generation > self._store.records.disk_generation for response in self._responses.values()):
             return tuple(self._store.watermarks.own)
         found = (
             rolled_back_disks(self._node_id, self._store.watermarks, response.watermarks)
-            for response in self._answers.values()
+            for response in self._responses.values()
         )
         return frozenset[int]().union(*found)
 
@@ -203,18 +205,18 @@ class Uninitialised:
         """The nodes that were not restored along with this one, though the operator said that all were."""
         disk_generation = self._store.records.disk_generation if self._store.records.is_restored else 0
         return sorted(
-            node for node, response in self._answers.items() if 0 < response.disk_generation < disk_generation
+            node for node, response in self._responses.items() if 0 < response.disk_generation < disk_generation
         )
 
     async def reported_disk_generations(self) -> Collection[int]:
-        """The lives of this node that the others know of, once enough of them have answered."""
+        """The disk generations of this node that the others know of, once enough of them have answered."""
         await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
-        return [response.disk_generation for response in self._answers.values()]
+        return [response.disk_generation for response in self._responses.values()]
 
     async def _ask_until(self, is_done: Callable[[], bool]) -> None:
         log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a warning
         while not is_done():
-            await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in self._others if node not in self._answers))
+            await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in self._others if node not in self._responses))
             if self._agreed.is_withdrawn and not self.has_agreed_settings:
                 await self._presenting.poll(self._peers, self._others, RESPONSE_S)
             if not is_done():
@@ -225,24 +227,24 @@ class Uninitialised:
 
     async def close(self) -> None:
         """Close all links."""
-        self._door.close(CLOSE_REASON)
+        self._listener.close(CLOSE_REASON)
         await self._peers.close(CLOSE_REASON)
 
     @property
     def _may_decide(self) -> bool:
         if self.topology.epoch or not self.topology.is_serving:  # its replica sets may have been any
-            return self.topology.is_serving and all(node in self._answers for node in self._others)
+            return self.topology.is_serving and all(node in self._responses for node in self._others)
         # at least one, as a node that is alone in its replica sets has no other replicas that remember it
-        return bool(self._answers or not self._others) and may_decide(self._groups, self._node_id, self._answers)
+        return bool(self._responses or not self._others) and may_decide(self._groups, self._node_id, self._responses)
 
     @property
-    def _have_all_answered(self) -> bool:
-        silent = [node for node in self._others if node not in self._answers]
-        is_enough = may_count(self._groups, self._node_id, self._answers)
+    def _have_all_responded(self) -> bool:
+        silent = [node for node in self._others if node not in self._responses]
+        is_enough = may_count(self._groups, self._node_id, self._responses)
         return not silent or (is_enough and all(self._peers.has_refused(node) for node in silent))
 
     async def _ask(self, node: str, timeout_s: float) -> None:
         try:
-            self._answers[node] = await self._peers.ask_disk_generation(node, timeout_s)
+            self._responses[node] = await self._peers.ask_disk_generation(node, timeout_s)
         except PeerError as error:
             log.debug("no answer yet", peer=node, error=str(error))

@@ -1,4 +1,4 @@
-"""Opens what a node needs before anything else: clock, network, disks, and its trace, completed after a crash."""
+"""Opens a node's disks and its trace, and completes the previous trace after a crash."""
 
 import asyncio
 from collections.abc import Callable, Collection
@@ -30,10 +30,10 @@ from impl.storage.reserve import FreeSpace, Reserve
 from impl.storage.store import Store
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
-AT_ONCE_S: Final = 0.1
+QUICK_COMPARE_S: Final = 0.1
 COMPARE_S: Final = 1.0
-"""How long a starting node waits for others to report how far its disks had come. After `AT_ONCE_S` it also accepts
-links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
+"""How long a starting node waits for others to report how far its disks had come. After `QUICK_COMPARE_S` it also
+accepts links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
 
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
@@ -41,7 +41,7 @@ Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
 
 
 @dataclass(frozen=True)
-class _Start:
+class _Startup:
     """The node that is to be started, and with what."""
 
     settings: Settings
@@ -66,11 +66,11 @@ class _Start:
     @cached_property
     def reserves(self) -> dict[Path, Reserve]:
         space_at = self.environment.space_at if self.is_durable else lambda _: self.budget
-        return {place.path: Reserve(place.path, space_at) for place in self.me.disks}
+        return {configured.path: Reserve(configured.path, space_at) for configured in self.me.disks}
 
     @property
     def disks(self) -> dict[Path, Disk]:
-        return {place.path: self.environment.disk_at(place.path) for place in self.me.disks}
+        return {configured.path: self.environment.disk_at(configured.path) for configured in self.me.disks}
 
     @cached_property
     def record(self) -> MembershipRecord:
@@ -93,7 +93,7 @@ async def open_node(
 
     Raises ConfigError if a disk cannot be used, DiskFull.
     """
-    start = _Start(settings, cluster, node_id, environment, may_migrate, receive)
+    start = _Startup(settings, cluster, node_id, environment, may_migrate, receive)
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
@@ -110,8 +110,8 @@ async def open_node(
         rounds = Rounds(node_id, store.records, settings.advanced)
         await rounds.open()
         undo.pop_all()
-    room = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
-    await room.measure()
+    free_space = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
+    await free_space.measure()
     bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
         log.warning(
@@ -124,9 +124,8 @@ async def open_node(
         environment,
         identity,
         store=store,
-        directories=store.disks.directories,
         bodies=bodies,
-        room=room,
+        free_space=free_space,
         rounds=rounds,
         record=start.record,
         tracer=tracer,
@@ -134,18 +133,18 @@ async def open_node(
     )
 
 
-def _lock(start: _Start) -> ExitStack:
+def _lock(start: _Startup) -> ExitStack:
     """Lock the data directories of this node; raises ConfigError if another process holds one."""
     with ExitStack() as locks:
-        for place in start.me.disks:
-            locks.callback(start.environment.lock(place.path).release)
+        for configured in start.me.disks:
+            locks.callback(start.environment.lock(configured.path).release)
         return locks.pop_all()
 
 
-def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> Store:
+def _open_disks(start: _Startup, undo: ExitStack, *, may_lose: bool = False) -> Store:
     """Open the databases of this node; `undo` closes them.
 
-    With `may_lose`, a database that is damaged beyond repair is set aside, provided that other nodes have replicas.
+    With `may_lose`, a database that is damaged beyond repair is quarantined, provided that other nodes have replicas.
     """
     settings = start.settings
     options = StoreOptions(
@@ -165,31 +164,31 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> St
         return DataDisk(engine, options, weight, start.reserves[directory])
 
     disks = []
-    for place in start.me.disks:
+    for configured in start.me.disks:
         try:
-            disk = open_disk(place.path, place.weight)
+            disk = open_disk(configured.path, configured.weight)
         except Damaged as error:
             if not may_lose or options.is_only_copy():
                 raise
             log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
-            _move_aside(start, place.path, "damaged")
-            disk = open_disk(place.path, place.weight)
+            _quarantine_database(start, configured.path, "damaged")
+            disk = open_disk(configured.path, configured.weight)
         undo.callback(disk.abandon)
         disks.append(disk)
     return Store(disks, options)
 
 
-async def _open_current_disks(start: _Start, undo: ExitStack) -> Store:
-    """Open the databases of this node without old copies, and begin a new life if a disk is empty."""
-    while True:  # each old copy leaves an empty disk, so this ends
+async def _open_current_disks(start: _Startup, undo: ExitStack) -> Store:
+    """Open the databases of this node without rolled-back disks, and begin a new disk generation if a disk is empty."""
+    while True:  # each rolled-back disk leaves an empty disk, so this ends
         store = _open_disks(start, undo, may_lose=True)
-        old = await (_old_copies(start, store) if store.records.is_initialised else _be_born(start, store))
+        old = await (_rolled_back_disks(start, store) if store.records.is_initialised else _bootstrap(start, store))
         if not old:
             return store
-        _quarantined(start, store, old)
+        _quarantine_disks(start, store, old)
 
 
-async def _old_copies(start: _Start, store: Store) -> Collection[int]:
+async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
     """The disks of this node that were further ahead by what other nodes last learned of them."""
     node_id = start.node_id
     if start.record.epochs.current.serving == (node_id,):
@@ -197,7 +196,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
     uninitialised = _uninitialised(start, store)
     try:
         uninitialised.open()
-        if not await uninitialised.has_compared(AT_ONCE_S) or not uninitialised.has_agreed_settings:
+        if not await uninitialised.has_compared(QUICK_COMPARE_S) or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
             async with start.receive(uninitialised):
                 await uninitialised.has_compared(COMPARE_S)
@@ -205,7 +204,7 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         if uninitialised.not_restored:
             others = ", ".join(uninitialised.not_restored)
             raise ConfigError(
-                f"{node_id} was put back with --restored, but not {others}: put back all nodes; "
+                f"{node_id} was started with --restored, but not {others}: restore all nodes; "
                 f"or empty the disks of {node_id}, and it takes over what the others have"
             )
         return uninitialised.rolled_back_disks
@@ -213,8 +212,8 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
         await uninitialised.close()
 
 
-def _quarantined(start: _Start, store: Store, old: Collection[int]) -> None:
-    """Set aside the databases of these disks, so that the node treats the disks as empty.
+def _quarantine_disks(start: _Startup, store: Store, old: Collection[int]) -> None:
+    """Quarantine the databases of these disks, so that the node treats the disks as empty.
 
     They are kept in case somebody needs them. Parts stay where they are: their names are their digests, so they are
     still valid, and need not be copied from other nodes again. Raises ConfigError.
@@ -222,17 +221,17 @@ def _quarantined(start: _Start, store: Store, old: Collection[int]) -> None:
     store.abandon()
     for disk in store.disks.all:
         if disk.number in old:
-            log.warning("a disk is an old copy, put back", disk=str(disk.directory))
-            _move_aside(start, disk.directory, f"old-copy-{store.watermarks.own[disk.number]}")
+            log.warning("disk was rolled back", disk=str(disk.directory))
+            _quarantine_database(start, disk.directory, f"rolled-back-{store.watermarks.own[disk.number]}")
 
 
-def _move_aside(start: _Start, directory: Path, why: str) -> None:
+def _quarantine_database(start: _Startup, directory: Path, why: str) -> None:
     kept = engines.quarantine(start.settings.storage.engine, directory, why, start.environment.disk_at(directory))
-    log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
+    log.warning("database quarantined; recovering its contents from other nodes", kept=str(kept))
 
 
-async def _be_born(start: _Start, store: Store) -> Collection[int]:
-    """Begin a life on a node with an empty disk, unless other disks are old copies; returns those."""
+async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
+    """Begin a disk generation on a node with an empty disk, unless other disks were rolled back; returns those."""
     if start.environment.is_new:
         begin_first_disk_generation(store, start.node_id)
         return ()
@@ -251,7 +250,7 @@ async def _be_born(start: _Start, store: Store) -> Collection[int]:
             await uninitialised.close()
 
 
-def _uninitialised(start: _Start, store: Store) -> Uninitialised:
+def _uninitialised(start: _Startup, store: Store) -> Uninitialised:
     environment = start.environment
     uninitialised = Uninitialised(
         NodeIdentity(start.node_id, 0, start.cluster.cluster_id, agreed_values(start.settings)),
@@ -275,7 +274,7 @@ def initialise(
     may_migrate: bool = True,
 ) -> None:
     """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
-    start = _Start(settings, cluster, node_id, environment, may_migrate)
+    start = _Startup(settings, cluster, node_id, environment, may_migrate)
     if not start.is_durable:
         raise ConfigError(
             f"storage.engine is {settings.storage.engine}, which cannot record that it is new: start all nodes "
@@ -292,23 +291,23 @@ def accept_copies(
     settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment, may_migrate: bool = True
 ) -> None:
     """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
-    start = _Start(settings, cluster, node_id, environment, may_migrate)
+    start = _Startup(settings, cluster, node_id, environment, may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo)
         if not store.records.is_initialised:
-            raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
+            raise ConfigError(f"a disk of {node_id} is empty: nothing was restored there; start it without --restored")
         store.records.record_restore(store.records.disk_generation + 1)
 
 
 def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment) -> None:
     """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
-    start = _Start(settings, cluster, node_id, environment)
+    start = _Startup(settings, cluster, node_id, environment)
     with _lock(start):
         start.agreed.confirm()
 
 
-def _open_trace(start: _Start, store: Store) -> Tracer:
+def _open_trace(start: _Startup, store: Store) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
     settings, node_id, environment = start.settings, start.node_id, start.environment
     if not settings.trace.enabled:

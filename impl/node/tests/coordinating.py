@@ -46,9 +46,9 @@ class Others:
         self._waiting = dict.fromkeys(nodes, on_reply)
 
     def promise(self, node: str) -> None:
-        self.answer(node, State(self.requests[-1].ballot, NO_BALLOT, None))  # type: ignore[union-attr]
+        self.respond(node, State(self.requests[-1].ballot, NO_BALLOT, None))  # type: ignore[union-attr]
 
-    def answer(self, node: str, reply: Reply | AmberioError) -> None:
+    def respond(self, node: str, reply: Reply | AmberioError) -> None:
         self._waiting[node](node, reply)
 
 
@@ -82,15 +82,17 @@ async def coordinating(
         )
 
 
-def run(directory: Path, story: Callable[[Coordinator, Others], Awaitable[None]], clock: Clock | None = None) -> None:
-    """Run this story with a coordinator that has just asked the others for promises, to read the path p."""
+def run(
+    directory: Path, scenario: Callable[[Coordinator, Others], Awaitable[None]], clock: Clock | None = None
+) -> None:
+    """Run this scenario with a coordinator that has just asked the others for promises, to read the path p."""
 
     async def main() -> None:
         async with coordinating(directory, GROUP, clock) as (coordinator, others):
             running = asyncio.ensure_future(coordinator.run("p", READ))
             await until(lambda: others.requests)
             try:
-                await story(coordinator, others)
+                await scenario(coordinator, others)
             finally:
                 running.cancel()
                 await asyncio.gather(running, return_exceptions=True)

@@ -10,7 +10,7 @@ from impl.config.file import settings_of
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import RealClock, RealRandom
 from impl.model import ReplicaSet
-from impl.node.context import Fence, Load, NodeContext
+from impl.node.context import Fence, LoadMeter, NodeContext
 from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.trace import NoTrace
@@ -36,8 +36,8 @@ def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> 
         "tracer": NoTrace(),
         "timing": Timing(),
         "fence": Fence(),
-        "load": Load(RealClock()),
+        "load": LoadMeter(RealClock()),
         "liveness": SimpleNamespace(by_preference=tuple),
-        "room": SimpleNamespace(full=()),
+        "free_space": SimpleNamespace(full=()),
     }
     return cast(NodeContext, SimpleNamespace(**defaults | parts))

@@ -13,8 +13,8 @@ from impl.archive.tests.rig import Clock, FixedRandom
 from impl.errors import Overloaded
 from impl.model import NO_BALLOT, Head, PartRef, ReplicaSet, Stored
 from impl.node.coordinator.coordinator import Chosen
-from impl.node.node import BRING_BACK_ATTEMPTS, Node, Requests, Written
-from impl.node.parts.uploads import BodySource
+from impl.node.interface import BodySource, Written
+from impl.node.node import BRING_BACK_ATTEMPTS, Node, RequestHandlers
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import Change, Condition, apply
 
@@ -82,11 +82,11 @@ class Bodies:
 class Tiering:
     """An archive that may hold any body, and that has too much to take already if it `lags`.
 
-    Otherwise, it has room for exactly one more write.
+    Otherwise, it has space for exactly one more write.
     """
 
     def __init__(self, register: Register, lags: bool) -> None:
-        self.look_for = register.head
+        self.head_or_import = register.head
         self._lags = lags
         self._register, self._shipped = register, register.head_now
 
@@ -109,7 +109,9 @@ def node(register: Register, bodies: Bodies, lags: bool = False) -> Node:
     of_writes: list[Any] = [register, register, None, bodies, None]
     tiering = cast(Any, Tiering(register, lags))
     return Node(
-        context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=FixedRandom()), Requests(*of_writes), tiering
+        context_of(topology=seen_by("n1", GROUP), clock=Clock(), random=FixedRandom()),
+        RequestHandlers(*of_writes),
+        tiering,
     )
 
 

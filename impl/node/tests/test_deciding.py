@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import Any, cast
 
 from impl.cluster.peers import Peers
-from impl.node.coordinator.deciding import Deciding
+from impl.node.coordinator.attempts import QuorumWait
 from impl.tests.waiting import run_in_idle_time
 
 LONG_S = 3600.0
@@ -22,30 +22,30 @@ class Others:
         return self._silent_s.get(node, 0.0)
 
 
-def deciding_among(peers: Others) -> Deciding:
-    return Deciding(cast(Peers, peers), ("n1", "n2", "n3"), quorum=2, last_s=LONG_S)
+def deciding_among(peers: Others) -> QuorumWait:
+    return QuorumWait(cast(Peers, peers), ("n1", "n2", "n3"), quorum=2, last_s=LONG_S)
 
 
-def run(story: Coroutine[Any, Any, None]) -> None:
+def run(scenario: Coroutine[Any, Any, None]) -> None:
     async def main() -> None:
         async with asyncio.timeout(10):
-            await story
+            await scenario
 
     run_in_idle_time(main())
 
 
 def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         deciding = deciding_among(Others(n3=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
         deciding.count("n2", has_responded=True, agreed=None)
         assert not await deciding.decided(LONG_S)
 
-    run(story())
+    run(scenario())
 
 
 def test_a_third_that_answered_lately_decides() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         deciding = deciding_among(Others(n1=LONG_S, n2=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
         deciding.count("n2", has_responded=True, agreed=None)
@@ -55,11 +55,11 @@ def test_a_third_that_answered_lately_decides() -> None:
         deciding.count("n3", has_responded=True, agreed=True)
         assert await waiting
 
-    run(story())
+    run(scenario())
 
 
 def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         deciding = deciding_among(Others(n2=LONG_S, n3=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
         deciding.count("n2", has_responded=False, agreed=None)  # it is down, and has not disagreed
@@ -69,14 +69,14 @@ def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> No
         deciding.count("n3", has_responded=True, agreed=True)
         assert await waiting
 
-    run(story())
+    run(scenario())
 
 
 def test_what_our_own_replica_took_before_counts_as_an_answer() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         peers = cast(Peers, Others(n3=LONG_S))
-        deciding = Deciding(peers, ("n2", "n3"), quorum=2, last_s=LONG_S, answered=1)
+        deciding = QuorumWait(peers, ("n2", "n3"), quorum=2, last_s=LONG_S, responded=1)
         deciding.count("n2", has_responded=True, agreed=None)
         assert not await deciding.decided(LONG_S)
 
-    run(story())
+    run(scenario())

@@ -1,4 +1,4 @@
-"""Whatever is evicted, and whoever misses a write: each version of a path stays on enough disks or in the archive."""
+"""Despite evictions and missed writes, each version of a path stays on enough disks or in the archive."""
 
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
@@ -23,7 +23,7 @@ GROUP: Final = ReplicaSet(("n1", "n2", "n3"), 2)
 BODIES: Final = [tuple(PartRef(digest, len(digest)) for digest in body) for body in (["a"], ["a", "bb"], ["bb", "a"])]
 
 
-def places(body: Iterable[PartRef]) -> dict[str, int]:
+def offsets(body: Iterable[PartRef]) -> dict[str, int]:
     """The offset of each part."""
     found, offset = {}, 0
     for ref in body:
@@ -75,7 +75,7 @@ class Replica:
     def evict(self) -> None:
         head = self.register.head
         if head is not None and may_evict(self.register):
-            self.here -= places(head.parts).keys() - {ref.digest for each in head.older for ref in each.parts}
+            self.here -= offsets(head.parts).keys() - {ref.digest for each in head.older for ref in each.parts}
 
 
 class World:
@@ -90,8 +90,8 @@ class World:
 
     def source(self, path: str, head: Head) -> Source | None:
         async def fetch(ref: PartRef) -> bytes:
-            offset = places(head.parts).get(ref.digest)
-            if offset is None or places(self.archive).get(ref.digest) != offset:
+            offset = offsets(head.parts).get(ref.digest)
+            if offset is None or offsets(self.archive).get(ref.digest) != offset:
                 raise ArchiveCorrupted("the archive has other bytes there")
             return b""
 
@@ -112,7 +112,7 @@ class World:
 
     def _store(self, body: Sequence[PartRef]) -> None:
         for replica in self.up:
-            replica.here |= places(body).keys()
+            replica.here |= offsets(body).keys()
 
     async def _run(self, change: Change, evicting: Collection[int]) -> None:
         for number in evicting:
@@ -146,8 +146,8 @@ class World:
         if self.chosen is None:
             return
         for version in self.chosen.versions:
-            in_archive = places(self.archive) if version.id == self.chosen.version else {}
-            for digest, offset in places(version.parts).items():
+            in_archive = offsets(self.archive) if version.id == self.chosen.version else {}
+            for digest, offset in offsets(version.parts).items():
                 copies = sum(digest in replica.here for replica in self.replicas)
                 is_safe = copies >= GROUP.write_quorum or in_archive.get(digest) == offset
                 assert is_safe, f"{digest} of version {version.id} is on {copies} disks, and not in the archive"
@@ -179,7 +179,7 @@ SAME_AGAIN: Final = Change("put", parts=SHORT.parts, versioned=True)
 @example([Step(SHORT, learning=ALL), Step(SAME_AGAIN, ALL, ALL), Step(Change("mark", versioned=True), ALL, ALL)])
 @example([Step(LONG, learning=ALL), Step(TURNED, ALL)])
 @example([Step(TURNED), Step(SHORT, learning=ALL, down=0), Step(TURNED, ALL, down=1)])
-def test_no_version_is_lost_whatever_is_evicted_and_whoever_misses_a_write(steps: list[Step]) -> None:
+def test_no_version_is_lost_whatever_is_evicted_and_any_client_that_misses_a_write(steps: list[Step]) -> None:
     async def run() -> None:
         world = World()
         for step in steps:

@@ -21,17 +21,17 @@ from impl.tests.waiting import until
 
 
 def test_promises_of_a_quorum_are_followed_by_a_proposal(tmp_path: Path) -> None:
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         others.promise("n2")
         others.promise("n3")
         await until(lambda: len(others.requests) == 2)
         assert isinstance(others.requests[1], Accept)
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_a_promise_from_before_a_disk_was_lost_is_not_counted_with_one_from_after(tmp_path: Path) -> None:
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         others.promise("n2")
         coordinator._fence.advance()
         others.promise("n3")
@@ -39,7 +39,7 @@ def test_a_promise_from_before_a_disk_was_lost_is_not_counted_with_one_from_afte
         assert isinstance(others.requests[1], Prepare)
         assert others.requests[1].ballot > cast(Prepare, others.requests[0]).ballot
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -60,28 +60,28 @@ def test_a_read_is_not_decided_by_a_report_from_before_a_disk_was_lost(is_lost: 
         )
         reading = asyncio.ensure_future(reader.known("p"))
         await until(lambda: others.requests)
-        others.answer("n2", State(claimed, claimed, None))
+        others.respond("n2", State(claimed, claimed, None))
         if is_lost:
             reader._fence.advance()
-        others.answer("n3", State(claimed, claimed, None))
+        others.respond("n3", State(claimed, claimed, None))
         assert (await reading).accepted == (found if is_lost else claimed)
 
     asyncio.run(main())
 
 
 def test_a_node_that_must_not_coordinate_yet_gives_the_reason(tmp_path: Path) -> None:
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         others.not_ready = "n3 must learn of it first"
         with pytest.raises(AmberioError, match="n3 must learn of it first"):
             await coordinator.run("q", READ)
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_a_deletion_is_reported_once_a_write_quorum_has_accepted_it(tmp_path: Path) -> None:
     """Lists skip paths reported as deleted, so from then on every read must find the deletion (spec: Learn)."""
 
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         reported = others.deletions
         others.promise("n2")
         others.promise("n3")
@@ -90,8 +90,8 @@ def test_a_deletion_is_reported_once_a_write_quorum_has_accepted_it(tmp_path: Pa
         for node in ("n2", "n3"):
             await asyncio.sleep(0.01)
             assert reported == []
-            others.answer(node, State(request.next, request.ballot, None))
+            others.respond(node, State(request.next, request.ballot, None))
         await until(lambda: reported)
         assert reported == [("p", request.ballot)]
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)

@@ -13,26 +13,26 @@ from impl.protocol.messages import Failure
 from impl.tests.waiting import until
 
 
-def test_where_too_few_disks_have_room_for_a_quorum_the_answer_comes_at_once(tmp_path: Path) -> None:
-    async def story(coordinator: Coordinator, others: Others) -> None:
+def test_where_too_few_disks_have_space_for_a_quorum_the_answer_comes_at_once(tmp_path: Path) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         running = asyncio.ensure_future(coordinator.run("q", READ))
         await until(lambda: len(others.requests) == 2)
         for node in ("n2", "n3"):
-            others.answer(node, Failure("disk_full"))
+            others.respond(node, Failure("disk_full"))
         with pytest.raises(DiskFull, match="the disks of 2 replicas of 'q' are full"):
             await asyncio.wait_for(running, 10)
         assert len(others.requests) == 2, "nobody is asked again"
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_one_full_disk_ends_nothing(tmp_path: Path) -> None:
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         running = asyncio.ensure_future(coordinator.run("q", READ))
         await until(lambda: len(others.requests) == 2)
-        others.answer("n2", Failure("disk_full"))
-        others.answer("n3", Failure("overloaded"))
+        others.respond("n2", Failure("disk_full"))
+        others.respond("n3", Failure("overloaded"))
         await until(lambda: len(others.requests) == 3)
         running.cancel()
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)

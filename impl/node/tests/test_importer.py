@@ -9,8 +9,8 @@ from impl.archive.tests.rig import Clock
 from impl.config.tiers import ArchiveSettings, ScanSettings
 from impl.errors import ArchiveUnavailable, NotInArchive
 from impl.model import NO_BALLOT, Head, ReplicaSet
-from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket, Progress, no_bucket
-from impl.node.cache.tier import Tier
+from impl.node.cache.importer import PROGRESS_PATH, Importer, ImportProgress, OnBucket, no_bucket
+from impl.node.cache.tier import ArchiveTier
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.change import Change, Condition, apply
@@ -60,7 +60,7 @@ class Bucket:
         return ArchivedObject(key, 1, f"etag of {key}", 0, "text/plain", {}, None)
 
 
-def importer_of(cluster: Cluster, tier: Tier, page_size: int, on_bucket: OnBucket = no_bucket) -> Importer:
+def importer_of(cluster: Cluster, tier: ArchiveTier, page_size: int, on_bucket: OnBucket = no_bucket) -> Importer:
     """An importer into these registers."""
     of_cluster: Any = cluster
     return Importer(
@@ -75,7 +75,7 @@ def importer_of(cluster: Cluster, tier: Tier, page_size: int, on_bucket: OnBucke
 
 async def imported(cluster: Cluster, bucket: Bucket) -> Importer:
     """Run an importer to its end, and close it."""
-    tier = Tier(cast(Archive, bucket), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier(cast(Archive, bucket), ArchiveSettings(kind="s3", mode="write_back"))
     importer = importer_of(cluster, tier, PAGE_SIZE)
     importer.start()
     try:
@@ -131,7 +131,7 @@ def test_a_node_goes_on_from_the_page_that_another_came_to() -> None:
         if key == KEYS[14]:
             raise ArchiveUnavailable("for good")
 
-    async def story() -> None:
+    async def scenario() -> None:
         first = asyncio.ensure_future(imported(cluster, Bucket(stop)))
         while KEYS[14] not in asked:  # noqa: ASYNC110
             await asyncio.sleep(0)
@@ -140,7 +140,7 @@ def test_a_node_goes_on_from_the_page_that_another_came_to() -> None:
         asked.clear()
         await imported(cluster, Bucket(asked.append))
 
-    asyncio.run(story())
+    asyncio.run(scenario())
     assert not set(KEYS[:PAGE_SIZE]) & set(asked), "what is done is not looked at again"
     assert cluster.heads.keys() == {*KEYS, PROGRESS_PATH}
 
@@ -154,24 +154,24 @@ def test_an_object_that_is_deleted_while_it_is_looked_for_is_deleted_and_not_unh
         cluster.heads[key] = tombstone
         raise NotInArchive(key)
 
-    tier = Tier(cast(Archive, Bucket(delete)), ArchiveSettings(kind="s3", mode="write_back"))
-    head = asyncio.run(importer_of(cluster, tier, PAGE_SIZE).look_for(KEYS[0]))
+    tier = ArchiveTier(cast(Archive, Bucket(delete)), ArchiveSettings(kind="s3", mode="write_back"))
+    head = asyncio.run(importer_of(cluster, tier, PAGE_SIZE).head_or_import(KEYS[0]))
     assert head is not None and head.deleted
 
 
 def test_an_object_is_found_if_the_import_ends_while_its_head_is_read() -> None:
     class Overtaken(Cluster):
         async def head(self, path: str) -> Head | None:
-            importer.progress = Progress(is_done=True)
+            importer.progress = ImportProgress(is_done=True)
             return await super().head(path)
 
-    tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
     importer = importer_of(Overtaken(), tier, PAGE_SIZE)
-    assert asyncio.run(importer.look_for(KEYS[0])) is not None
+    assert asyncio.run(importer.head_or_import(KEYS[0])) is not None
 
 
 def test_a_prefix_of_the_archive_is_taken_until_the_import_is_done() -> None:
     """Or a tenant could create a bucket over objects that have yet to arrive."""
-    tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
     importers = importer_of(Cluster(), tier, PAGE_SIZE), asyncio.run(imported(Cluster(), Bucket()))
     assert [asyncio.run(importer.may_import(KEYS[0])) for importer in importers] == [True, False]

@@ -25,7 +25,7 @@ class Ahead(RealClock):
 def test_who_waited_too_long_for_a_path_does_not_get_in_the_way_of_others(tmp_path: Path) -> None:
     clock = Ahead()
 
-    async def story(coordinator: Coordinator, others: Others) -> None:
+    async def scenario(coordinator: Coordinator, others: Others) -> None:
         first = asyncio.ensure_future(coordinator.run("q", READ))
         await until(lambda: len(others.requests) == 2)
         second = asyncio.ensure_future(coordinator.run("q", READ))
@@ -36,4 +36,4 @@ def test_who_waited_too_long_for_a_path_does_not_get_in_the_way_of_others(tmp_pa
             await asyncio.wait_for(second, 10)
         assert len(others.requests) == 2
 
-    run(tmp_path, story, clock)
+    run(tmp_path, scenario, clock)

@@ -88,14 +88,14 @@ class Store:
 
 
 class Replicas:
-    """The nodes with their registers for these paths. Only the `answering` ones reply, the scan of the `slow` one last.
+    """Nodes with their registers for these paths. Only the `responding` ones reply, the scan of the `slow` one last.
 
     `messages` has the kinds of the messages between nodes, and `read` the paths that had to be read.
     """
 
-    def __init__(self, of: list[Path], answering: set[str], slow: str = "") -> None:
+    def __init__(self, of: list[Path], responding: set[str], slow: str = "") -> None:
         self.stores: dict[str, Any] = {node: Store(of, number) for number, node in enumerate(NODES)}
-        self.answering = answering
+        self.responding = responding
         self.messages: list[str] = []
         self.read: list[str] = []
         self._slow = slow
@@ -123,11 +123,13 @@ class Replicas:
     async def head(self, path: str) -> Head | None:
         """A read: the newest state among the answering nodes is chosen now, and so becomes visible to all."""
         self.read.append(path)
-        newest = max((self.stores[node].rows.get(path, NEVER) for node in self.answering), key=lambda row: row.accepted)
+        newest = max(
+            (self.stores[node].rows.get(path, NEVER) for node in self.responding), key=lambda row: row.accepted
+        )
         return newest.head if newest.accepted != NO_BALLOT else None
 
     def _store(self, node: str) -> Any:
-        if node not in self.answering:
+        if node not in self.responding:
             raise PeerError(f"{node} is away")
         return self.stores[node]
 
@@ -135,13 +137,13 @@ class Replicas:
 def listed(replicas: Replicas, marking: set[str], is_hasty: bool = False) -> set[str]:
     """What the first answering node lists, after the marking nodes have marked their tombstones."""
 
-    async def story() -> set[str]:
+    async def scenario() -> set[str]:
         for node in sorted(marking):
             await mark_deletions(replicas, node, is_hasty)
         replicas.messages.clear()
-        return await all_pages(replicas, min(replicas.answering))
+        return await all_pages(replicas, min(replicas.responding))
 
-    return asyncio.run(story())
+    return asyncio.run(scenario())
 
 
 async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
@@ -151,7 +153,7 @@ async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
     agreement = DeletionAgreement(context_of(topology=seen_by(node, GROUP), queries=store, peers=peers, clock=clock))
     if is_hasty:
         await store.agree_on_deletions(await store.fresh_deletions("", 100))
-    await agreement.look()
+    await agreement.run_pass()
 
 
 async def all_pages(replicas: Replicas, node: str) -> set[str]:
@@ -173,9 +175,9 @@ some_nodes = st.sets(st.sampled_from(NODES))
 @settings(max_examples=200, deadline=None)
 @given(st.lists(paths(), max_size=8), some_nodes, st.sampled_from((*({*NODES} - {node} for node in NODES), {*NODES})))
 def test_a_list_shows_what_is_chosen_even_if_deletions_are_passed_over(
-    of: list[Path], marking: set[str], answering: set[str]
+    of: list[Path], marking: set[str], responding: set[str]
 ) -> None:
-    found = listed(Replicas(of, answering), marking)
+    found = listed(Replicas(of, responding), marking)
     for at, path in enumerate(of):
         assert (f"{at:04}" in found) in path.may_be_live
 
@@ -214,7 +216,7 @@ def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:
     peers: Any = SimpleNamespace(report_chosen=lambda node, deletions: reports.append((node, len(deletions))))
     clock: Any = SimpleNamespace(sleep=lambda _: asyncio.sleep(0))
 
-    async def story() -> set[str]:
+    async def scenario() -> set[str]:
         store: Any = Store([DELETED] * 3, 0)
         agreement = DeletionAgreement(
             context_of(topology=seen_by("n1", GROUP), queries=store, peers=peers, clock=clock)
@@ -226,7 +228,7 @@ def test_all_chosen_deletions_are_reported_to_replicas_at_once() -> None:
         left: set[str] = {*store.rows} - store.agreed
         return left
 
-    assert asyncio.run(story()) == set()
+    assert asyncio.run(scenario()) == set()
     assert reports == [("n2", 3), ("n3", 3)]
 
 
@@ -241,7 +243,7 @@ def test_a_deletion_is_not_marked_because_of_a_reply_from_before_a_disk_was_lost
     peers: Any = SimpleNamespace(lacking=lacking, report_chosen=lambda node, deletions: None)
     clock: Any = SimpleNamespace(sleep=lambda _: asyncio.sleep(0))
     agreement = DeletionAgreement(context_of(topology=seen_by("n1", GROUP), queries=store, peers=peers, clock=clock))
-    asyncio.run(agreement.look())
+    asyncio.run(agreement.run_pass())
     assert bool(store.agreed) != is_lost
 
 

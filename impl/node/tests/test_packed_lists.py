@@ -15,7 +15,8 @@ from hypothesis import strategies as st
 from impl.cluster.wire import Scan
 from impl.errors import NotReady
 from impl.model import Head, ReplicaSet, Rows
-from impl.node.coordinator.lister import Lister, Listing, Objects, summarised
+from impl.node.coordinator.lister import Lister, summarised
+from impl.node.interface import Listing, ObjectListing
 from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import context_of, seen_by
 from impl.node.tests.test_lister import NODE
@@ -34,7 +35,7 @@ writes = st.tuples(
 )
 
 
-async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple[Objects, Listing, int]:
+async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple[ObjectListing, Listing, int]:
     """Both kinds of list at the first store's node, and how often the first asked the other; a third node is down."""
     scans: list[Scan] = []
 
@@ -65,7 +66,7 @@ async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple
 
 async def after(
     steps: list[tuple[str, str, tuple[int, ...]]], limit: int, other: str = "sqlite", forgets: bool = False
-) -> tuple[Objects, Listing, int]:
+) -> tuple[ObjectListing, Listing, int]:
     async with AsyncExitStack() as stack:
         directories: list[Path] = [stack.enter_context(scratch()) for _ in range(2)]
         engines = ENGINES["sqlite"], ENGINES[other]

@@ -111,8 +111,8 @@ def test_a_head_whose_parts_nobody_has_is_refused_and_what_was_there_stays(tmp_p
             refused = await one.accept(2, TWO)
             assert isinstance(refused, Failure) and TWO.digest[:8] not in await one.here()
             assert "nobody has it" in refused.detail
-            one.others.error = DiskFull("no room")
-            assert (await one.accept(3, THREE)) == Failure("disk_full", "no room")
+            one.others.error = DiskFull("no space")
+            assert (await one.accept(3, THREE)) == Failure("disk_full", "no space")
             found = await one.store.registers.read(PATH)
             assert (found.accepted, cast(Head, found.head).parts) == (Ballot(1, "n2"), (ONE,))
 
@@ -157,7 +157,7 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
     asyncio.run(run())
 
 
-def test_an_evicted_part_is_fetched_even_if_the_archive_was_doubted_since(tmp_path: Path) -> None:
+def test_an_evicted_part_is_fetched_even_if_the_archive_was_invalidated_since(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.accept(1, ONE)

@@ -140,9 +140,9 @@ class Node:
 
     async def collect(self) -> None:
         """Two looks, between which the grace period passes."""
-        await self.collector.look()
+        await self.collector.run_pass()
         await self.clock.sleep(2 * GRACE_S)
-        await self.collector.look()
+        await self.collector.run_pass()
 
 
 @asynccontextmanager
@@ -179,7 +179,7 @@ def _newer(path: str) -> Accept:
 
 
 def test_a_scrub_restores_parts_on_bad_sectors_and_goes_on_to_the_end(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with running(tmp_path) as node:
             bad = sorted(PATHS)[::3]
             node.disk.unreadable |= {node.file_of(path) for path in bad}
@@ -193,22 +193,22 @@ def test_a_scrub_restores_parts_on_bad_sectors_and_goes_on_to_the_end(tmp_path: 
             assert sorted(node.other.asked) == sorted(map(digest_of, bad))
             assert node.clock.monotonic_s() - began_s >= len(bad), "a failing disk does not flood other nodes"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_what_only_a_failed_disk_knows_is_no_garbage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with running(tmp_path, named=PATHS[::2]) as node:
             kept, lost = of_disk(node, "a"), of_disk(node, "b")
             await fail(node, 2, min(lost), monkeypatch)
             await node.collect()
             assert node.there() == lost | (kept & set(PATHS[::2]))
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_a_disk_that_fails_during_a_look_loses_no_parts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story() -> None:
+def test_a_disk_that_fails_during_a_pass_loses_no_parts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
         async with running(tmp_path) as node:
             names = node.parts.names
 
@@ -218,36 +218,36 @@ def test_a_disk_that_fails_during_a_look_loses_no_parts(tmp_path: Path, monkeypa
                 return found
 
             monkeypatch.setattr(node.parts, "names", then_fail)
-            await node.collector.look()
+            await node.collector.run_pass()
             monkeypatch.setattr(node.parts, "names", names)
             await node.clock.sleep(2 * GRACE_S)
             await node.collect()
             assert node.there() == set(PATHS)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_directory_that_cannot_be_listed_keeps_no_task_from_the_others(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with running(tmp_path, named=PATHS[::2]) as node:
             directory = node.file_of(PATHS[1]).parent
             node.disk.unreadable.add(directory)
             hidden = {path for path in PATHS if node.file_of(path).parent == directory}
             await node.scrubber.scrub()
             assert (node.scrubber.total.passes, node.scrubber.total.parts) == (1, len(PATHS) - len(hidden))
-            await node.evictor.look()
+            await node.evictor.run_pass()
             (size_bytes,) = [family.samples[0].value for family in node.evictor.collect()][:1]
             assert size_bytes == sum(len(body_of(path)) for path in PATHS if path not in hidden)
             await node.collect()
             assert node.there() == hidden | set(PATHS[::2])
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_and_all_others_are_collected(
+def test_parts_that_a_corrupt_row_may_name_stay_until_the_object_is_written_anew_and_all_others_are_collected(
     tmp_path: Path,
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         named, corrupt = PATHS[::2], PATHS[0]
         async with running(tmp_path, named):
             pass
@@ -266,7 +266,7 @@ def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_
             assert set(await node.parts.names([slot])) == {(slot, digest_of(corrupt))}
             assert unreadable(node) == 0
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def unreadable(node: Node) -> float:
@@ -275,8 +275,8 @@ def unreadable(node: Node) -> float:
     return family.samples[0].value
 
 
-def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_an_archived_part_that_a_corrupt_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
+    async def scenario() -> None:
         corrupt, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
         beside = next(path for path in map("q/{}".format, count()) if slot_of(path, SLOTS) == slot)
         async with running(tmp_path) as node:
@@ -287,17 +287,17 @@ def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_othe
         for disk in ("a", "b"):
             corrupt_row(tmp_path / disk, "head = x'c1'", corrupt)
         async with running(tmp_path, named=()) as node:
-            await node.evictor.look()
+            await node.evictor.run_pass()
             assert node.there() == {corrupt}
             assert node.file_of(beside).exists()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evictor_does(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         path = PATHS[0]
         async with running(tmp_path, named=PATHS[1:]) as node:
             discard = node.parts.discard
@@ -306,7 +306,7 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
                 node.parts.hold(slot, [digest])
                 await node.write(path)
                 node.parts.release(slot, [digest])
-                await node.evictor.look()
+                await node.evictor.run_pass()
                 return await discard(slot, digest)
 
             monkeypatch.setattr(node.parts, "discard", after_a_write)
@@ -314,49 +314,49 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
             assert (await node.store.registers.read(path)).head is not None
             assert path in node.there()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_concurrency=1)) as node:
             for path in PATHS:
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
                 node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
             node.not_archived = set(PATHS[:2])
             for _ in range(3):
-                await node.evictor.look()
+                await node.evictor.run_pass()
             assert node.there() == node.not_archived
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with running(tmp_path) as node:
             took_s = []
-            for rest_s in (0.0, 0.0, evictor.REST_MOST_S):
-                await node.clock.sleep(rest_s)
+            for pause_s in (0.0, 0.0, evictor.BACKOFF_S_MAX):
+                await node.clock.sleep(pause_s)
                 began_s = node.clock.monotonic_s()
-                await node.evictor.look_if_stored()
+                await node.evictor.run_pass_if_due()
                 took_s.append(node.clock.monotonic_s() - began_s)
             assert [each > 0 for each in took_s] == [True, False, True] and node.there() == set(PATHS)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
         async with running(tmp_path, advanced=AdvancedSettings(parts_batch=2, local_slots_batch=1)) as node:
             for path in by_slot[4:]:
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
             for _ in PATHS:
-                await node.evictor.look()
+                await node.evictor.run_pass()
             assert node.there() == set(by_slot[:4])
             assert next(node.evictor.collect()).samples[0].value == sum(len(body_of(path)) for path in by_slot[:4])
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def _archived(register: Register) -> Step:

@@ -12,7 +12,7 @@ from impl.tests.moved import assert_moved, moved
 
 
 def test_a_notice_beyond_the_limit_is_dropped_and_counted() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         repair = ReadRepair(context_of(topology=Mock(node_id="n1"), peers=Mock()), Mock(), is_enabled=True)
         for number in range(ADVANCED_DEFAULTS.read_repairs_max + 1):
             assert metrics.READ_REPAIR_DROPPED.name not in moved(repair)
@@ -20,4 +20,4 @@ def test_a_notice_beyond_the_limit_is_dropped_and_counted() -> None:
         assert_moved(repair, metrics.READ_REPAIR_DROPPED)
         await repair.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -10,7 +10,7 @@ from impl.config.tiers import ArchiveSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
 from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
-from impl.node.replica.records import Records, take_over
+from impl.node.replica.records import ArchiveRecords, take_over
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.messages import Read, State
 from impl.storage.store import Store
@@ -28,14 +28,14 @@ REFUSED: Final = State(ACCEPTED, ACCEPTED, head(1), "n2.1.5", quarantined=Quaran
 class Others:
     """The other nodes, of which n2 ships, and a clock that the test moves forward."""
 
-    def __init__(self, answer: State | PeerError) -> None:
+    def __init__(self, response: State | PeerError) -> None:
         self.asked: list[str] = []
         self.now_s = 0.0
-        self._answer = answer
+        self._response = response
 
     async def ask(self, node: str, request: Read, timeout_s: float) -> State | PeerError:
         self.asked.append(node)
-        return self._answer
+        return self._response
 
     def first_live(self, nodes: Sequence[str]) -> str:
         return "n2"
@@ -44,14 +44,14 @@ class Others:
         return self.now_s
 
 
-def run(directory: Path, story: Callable[[Store], Awaitable[None]]) -> None:
-    """Run a story on n1, where one head waits for the archive."""
+def run(directory: Path, scenario: Callable[[Store], Awaitable[None]]) -> None:
+    """Run a scenario on n1, where one head waits for the archive."""
 
     async def main() -> None:
         async with asyncio.timeout(20), opened(directory, is_tiered=True) as store:
             await store.registers.apply("p", SLOT, accepting("p", 1))
             assert store.registers.backlog.registers == 1
-            await story(store)
+            await scenario(store)
 
     asyncio.run(main())
 
@@ -61,43 +61,43 @@ async def until_nothing_waits(store: Store) -> None:
 
 
 def write_back(
-    store: Store, others: Others, rooms: Any = None, advanced: AdvancedSettings = ADVANCED_DEFAULTS
+    store: Store, others: Others, doubles: Any = None, advanced: AdvancedSettings = ADVANCED_DEFAULTS
 ) -> WriteBackScheduler:
-    """An WriteBackScheduler as in start.py; without `rooms`, it must not get as far as the archive."""
+    """An WriteBackScheduler as in start.py; without `doubles`, it must not get as far as the archive."""
     given: Any = others
-    records = Records(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
+    records = ArchiveRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     settings = ArchiveSettings(kind="directory", mode="write_back")
     return WriteBackScheduler(
         context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
         settings,
-        rooms,
-        rooms,
+        doubles,
+        doubles,
         records,
-        reach=rooms,
+        reach=doubles,
     )
 
 
 def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         take_over(store.registers, "p", SLOT, (UNSHIPPED, SHIPPED))
         await until_nothing_waits(store)
         found = await store.registers.read("p")
         assert (found.archived, found.is_finalized) == (1, True)
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
-def test_what_the_archive_refuses_is_set_aside_where_it_is_taken_over(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+def test_what_the_archive_refuses_is_quarantined_where_it_is_taken_over(tmp_path: Path) -> None:
+    async def scenario(store: Store) -> None:
         take_over(store.registers, "p", SLOT, (REFUSED,))
         await until_nothing_waits(store)
         assert (await store.registers.read("p")).quarantined == REFUSED.quarantined
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         others = Others(SHIPPED)
         ships = write_back(store, others)
         await ships.ship_due()
@@ -107,11 +107,11 @@ def test_a_replica_that_misses_a_report_asks_the_node_that_ships(tmp_path: Path)
         await until_nothing_waits(store)
         assert others.asked == ["n2"]
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         others = Others(PeerError("n2 did not answer in time"))
         ships = write_back(store, others)
         for _ in range(4):
@@ -122,4 +122,4 @@ def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
         assert others.asked == ["n2"]
         assert not ships.failures, "it went to the archive, where none is"
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)

@@ -39,9 +39,9 @@ disk_generations = st.lists(st.lists(st.integers(0, 60), min_size=1, max_size=8)
 
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(disk_generations)
-def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(disk_generations: list[list[int]]) -> None:
+def test_a_round_is_issued_once_and_only_after_it_was_reserved(disk_generations: list[list[int]]) -> None:
     store = Reserving()
-    dealt: list[Ballot] = []
+    issued: list[Ballot] = []
 
     async def live(asked: list[int]) -> None:
         rounds = Rounds("n1", store, SMALL_BLOCKS)  # type: ignore[arg-type]  # not a whole store
@@ -50,23 +50,23 @@ def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(disk_generatio
         async def ask(above: int) -> None:
             ballot = await rounds.fresh(Ballot(above, "n2") if above else NO_BALLOT)
             assert ballot > Ballot(above, "n2") and ballot.node == "n1"
-            assert ballot.round <= store.durable_to, "after a kill now, it would be dealt out again"
-            dealt.append(ballot)
+            assert ballot.round <= store.durable_to, "after a kill now, it would be issued again"
+            issued.append(ballot)
 
         await asyncio.gather(*map(ask, asked))
 
     for asked in disk_generations:
         asyncio.run(live(asked))
         store.killed()
-    assert len(set(dealt)) == len(dealt)
+    assert len(set(issued)) == len(issued)
 
 
 @settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(st.tuples(st.integers(1, 3), disk_generations), min_size=1, max_size=4))
-def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
+def test_no_two_disk_generations_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
     begun: list[tuple[int, list[list[int]]]],
 ) -> None:
-    dealt: dict[int, list[Ballot]] = {}
+    issued: dict[int, list[Ballot]] = {}
     disk_generation = 0
 
     async def live(store: Reserving, asked: list[int]) -> None:
@@ -75,15 +75,15 @@ def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_di
         for above in asked:
             ballot = await rounds.fresh(Ballot(above, "n2"))
             assert ballot > Ballot(above, "n2") and ballot.round <= store.durable_to
-            dealt[store.disk_generation].append(ballot)
+            issued[store.disk_generation].append(ballot)
 
     for gap, starts in begun:
         disk_generation += gap
-        dealt[disk_generation] = []
+        issued[disk_generation] = []
         store = Reserving(disk_generation)
         for asked in starts:
             asyncio.run(live(store, asked))
             store.killed()
-    for ballots in dealt.values():
-        assert ballots == sorted(set(ballots)), "they rise within a life"
-    assert len({ballot for ballots in dealt.values() for ballot in ballots}) == sum(map(len, dealt.values()))
+    for ballots in issued.values():
+        assert ballots == sorted(set(ballots)), "they rise within a disk generation"
+    assert len({ballot for ballots in issued.values() for ballot in ballots}) == sum(map(len, issued.values()))

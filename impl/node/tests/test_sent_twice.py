@@ -30,7 +30,7 @@ def written(generation: int) -> Head | None:
 def test_a_write_that_a_head_may_have_forgotten_is_not_made_again(found: tuple[int, int], tmp_path: Path) -> None:
     """The proposal that is chosen may be the earlier or the later one, whichever makes the lower generation."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with coordinating(tmp_path, GROUP) as (coordinator, others):
             running = asyncio.ensure_future(coordinator.run("p", Change("put", "ours")))
 
@@ -38,17 +38,17 @@ def test_a_write_that_a_head_may_have_forgotten_is_not_made_again(found: tuple[i
                 await until(lambda: others.requests and isinstance(others.requests[-1], Prepare))
                 ballot = cast(Prepare, others.requests[-1]).ballot
                 for node in ("n3", "n4", "n5"):
-                    others.answer(node, State(ballot, Ballot(generation, "n4"), written(generation)))
+                    others.respond(node, State(ballot, Ballot(generation, "n4"), written(generation)))
 
             for generation in found:
                 await promise(generation)
                 await until(lambda: isinstance(others.requests[-1], Accept))
                 for node in ("n2", "n3", "n4", "n5"):
-                    others.answer(node, PeerError("no answer in time"))
+                    others.respond(node, PeerError("no answer in time"))
             # one of our proposals made CHOSEN + 1, and was followed by as many writes as a head remembers
             await promise(CHOSEN + 1 + RECENT_WRITES_MAX)
             with pytest.raises(OutcomeUnknown):
                 await running
             assert isinstance(others.requests[-1], Prepare), "it is proposed once more"
 
-    asyncio.run(story())
+    asyncio.run(scenario())

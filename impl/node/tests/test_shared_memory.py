@@ -14,7 +14,7 @@ from impl.client import CLIENT, Client
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
-from impl.node.limits import Memory, Timing
+from impl.node.limits import MemoryLimits, Timing
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.tests.waiting import run_in_idle_time
@@ -74,7 +74,7 @@ class Body:
 
 
 def uploads(
-    replicas: Replicas, memory: Memory, node: str = "n1", advanced: AdvancedSettings = ADVANCED_DEFAULTS
+    replicas: Replicas, memory: MemoryLimits, node: str = "n1", advanced: AdvancedSettings = ADVANCED_DEFAULTS
 ) -> Uploads:
     return Uploads(
         context_of(
@@ -86,10 +86,10 @@ def uploads(
     )
 
 
-def run(story: Callable[[], Awaitable[None]]) -> None:
+def run(scenario: Callable[[], Awaitable[None]]) -> None:
     async def bounded() -> None:
         async with asyncio.timeout(3 * WAIT_S):
-            await story()
+            await scenario()
 
     run_in_idle_time(bounded())
 
@@ -103,9 +103,9 @@ async def content(pieces: AsyncIterator[bytes | memoryview]) -> bytes:
 
 
 def test_uploads_that_stop_in_the_middle_keep_no_other_one_waiting() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         replicas = Replicas()
-        here = uploads(replicas, Memory(uploads_bytes_max=2 * 1024 * 1024))
+        here = uploads(replicas, MemoryLimits(uploads_bytes_max=2 * 1024 * 1024))
         begun = [bytes([number]) * CHUNK_BYTES for number in range(5)]
         dawdling = [asyncio.ensure_future(here.store(Body(begun, stalls=True), 0, GROUP)) for _ in range(15)]
         await asyncio.sleep(0.01)
@@ -116,24 +116,24 @@ def test_uploads_that_stop_in_the_middle_keep_no_other_one_waiting() -> None:
         for upload in dawdling:
             upload.cancel()
         await asyncio.wait(dawdling)
-        assert here._write_room.held_bytes == 0
+        assert here._write_budget.held_bytes == 0
 
-    run(story)
+    run(scenario)
 
 
 def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         replicas = Replicas()
-        here = uploads(replicas, Memory(downloads_bytes_max=3 * 1024 * 1024))
+        here = uploads(replicas, MemoryLimits(downloads_bytes_max=3 * 1024 * 1024))
         body = [bytes([number]) * CHUNK_BYTES for number in range(32)]
         stored = await here.store(Body(body), 0, GROUP)
         slow = [here.read(0, GROUP, head_of(stored), 0, stored.size_bytes) for _ in range(10)]
         begun = [bytes(await anext(pieces)) for pieces in slow]
         assert await content(here.read(0, GROUP, head_of(stored), 0, stored.size_bytes)) == b"".join(body)
         assert {first + await content(rest) for first, rest in zip(begun, slow, strict=True)} == {b"".join(body)}
-        assert here._read_room.held_bytes == 0
+        assert here._read_budget.held_bytes == 0
 
-    run(story)
+    run(scenario)
 
 
 @settings(max_examples=50, deadline=None)
@@ -141,49 +141,49 @@ def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later()
 def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: list[int], cuts: list[bool]) -> None:
     chunks = [bytes([number]) * size for number, size in enumerate(sizes)]
     replicas = Replicas()
-    here = uploads(replicas, Memory(), advanced=AdvancedSettings(part_bytes=100, piece_bytes=60))
+    here = uploads(replicas, MemoryLimits(), advanced=AdvancedSettings(part_bytes=100, piece_bytes=60))
 
     class Recalled(Body):
         """A body during which others need the memory now and then."""
 
         async def read(self) -> bytes:
             if cuts[len(self._left)]:
-                for loan in tuple(here._write_room._loans):
+                for loan in tuple(here._write_budget._loans):
                     loan.recall()
             return await super().read()
 
-    async def story() -> None:
+    async def scenario() -> None:
         stored = await here.store(Recalled(chunks), 0, GROUP, 50)
         uncut = await here.store(Body([b"".join(chunks)]), 0, GROUP, 50)
         assert (stored.etag, stored.size_bytes, stored.body) == (uncut.etag, uncut.size_bytes, uncut.body)
         if stored.body is None:
             assert b"".join(replicas.kept[ref.digest] for ref in stored.parts) == b"".join(chunks)
 
-    run(story)
+    run(scenario)
 
 
 @pytest.mark.parametrize("hung", ["n1", "n2", "n3"])
 @pytest.mark.parametrize("part_bytes", [3 * CHUNK_BYTES, PART_BYTES])
 def test_a_replica_that_hangs_keeps_no_upload_waiting_and_little_memory(hung: str, part_bytes: int) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         replicas = Replicas((hung,))
-        here = uploads(replicas, Memory(uploads_bytes_max=2 * PART_BYTES), "n0")
+        here = uploads(replicas, MemoryLimits(uploads_bytes_max=2 * PART_BYTES), "n0")
         for number in range(2 * ADVANCED_DEFAULTS.replica_lag_bytes_max // PART_BYTES + 1):
             await here.store(Body([bytes([number]) * part_bytes]), 0, GROUP)
         assert replicas.hanging_bytes <= ADVANCED_DEFAULTS.replica_lag_bytes_max
 
-    run(story)
+    run(scenario)
 
 
 def test_a_part_is_read_from_another_replica_if_one_hangs() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         replicas = Replicas(("n1",))
         digest = hashlib.sha256(b"part").hexdigest()
         replicas.kept[digest] = b"part"
         head = Head(1, False, "e", 4, "text/plain", 0, None, (PartRef(digest, 4),), ())
-        assert await content(uploads(replicas, Memory(), "n0").read(0, GROUP, head, 0, 4)) == b"part"
+        assert await content(uploads(replicas, MemoryLimits(), "n0").read(0, GROUP, head, 0, 4)) == b"part"
 
-    run(story)
+    run(scenario)
 
 
 # -- who is served first
@@ -191,13 +191,13 @@ def test_a_part_is_read_from_another_replica_if_one_hangs() -> None:
 
 @pytest.mark.parametrize("other", [Client("b", "l"), Client("a", "l"), Client("b", "k")])
 def test_memory_that_comes_free_goes_to_the_client_that_has_less(other: Client) -> None:
-    async def story() -> None:
-        room = Budget(10, "tests")
+    async def scenario() -> None:
+        budget = Budget(10, "tests")
         served: list[tuple[Client, Loan]] = []
 
         async def take(client: Client) -> None:
             CLIENT.set(client)
-            loan = room.loan(lambda: False)
+            loan = budget.loan(lambda: False)
             await loan.take(5, WAIT_S)
             served.append((client, loan))
 
@@ -209,17 +209,17 @@ def test_memory_that_comes_free_goes_to_the_client_that_has_less(other: Client) 
         for task in taking:
             task.cancel()
 
-    run(story)
+    run(scenario)
 
 
 def test_a_client_that_waits_too_long_must_slow_down_and_takes_nothing() -> None:
-    async def story() -> None:
-        room = Budget(10, "tests")
-        holder, other = room.loan(lambda: False), room.loan(lambda: False)
+    async def scenario() -> None:
+        budget = Budget(10, "tests")
+        holder, other = budget.loan(lambda: False), budget.loan(lambda: False)
         await holder.take(10, WAIT_S)
         with pytest.raises(Overloaded, match="slow down"):
             await other.take(1, 0.01)
         holder.give_back()
-        assert room.held_bytes == 0 and other.take_now(10)
+        assert budget.held_bytes == 0 and other.take_now(10)
 
-    run(story)
+    run(scenario)

@@ -18,12 +18,12 @@ from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.model import Code, PartRef, ReplicaSet
 from impl.node.erasure import gathering
-from impl.node.erasure.calls import Ask, Call, FindShards, Found, Listed
+from impl.node.erasure.calls import FindShards, FoundShards, ShardCall, ShardListing, StripeQuery
+from impl.node.erasure.holder import StripeTotals
 from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.stripes import Stripes
-from impl.node.erasure.totals import Totals
-from impl.node.maintenance.stripe_repairer import Pace, Repairer, Schedule
+from impl.node.maintenance.stripe_repairer import PassSchedule, Repairer, RepairPacer
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.membership import founded
 from impl.protocol.placement import Site
@@ -47,9 +47,9 @@ class Cluster(Holders):
         self.lists_only: set[str] = set()
         self.fetched: list[Shard] = []
         self.garbage: set[PartRef] = set()
-        self.totals = Totals()
+        self.totals = StripeTotals()
         self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), damaged={}, on_damage=lambda *_: None))
-        self.stripes = Stripes(context_of(epochs=epochs), self, self.homes, Totals())
+        self.stripes = Stripes(context_of(epochs=epochs), self, self.homes, StripeTotals())
 
     @property
     def nodes(self) -> list[str]:
@@ -72,13 +72,13 @@ class Cluster(Holders):
         self.fetched.append(found)
         return found
 
-    async def ask(self, node: str, call: Call, result: Any) -> Any:
+    async def ask(self, node: str, call: ShardCall, result: Any) -> Any:
         own = [one for (at, _), one in self.shards.items() if at == node]
         if not isinstance(call, FindShards):
-            return Listed([(0, one.name) for one in own], [])
+            return ShardListing([(0, one.name) for one in own], [])
         if node in self.lists_only:
             raise PeerError(node)
-        return [Found(tuple(one.number for one in own if one.stripe == ask.stripe)) for ask in call.asks]
+        return [FoundShards(tuple(one.number for one in own if one.stripe == ask.stripe)) for ask in call.asks]
 
     def holding(self, body: bytes, without: Sequence[int] = ()) -> PartRef:
         stripe = PartRef(sha256([body]), len(body), self.code)
@@ -88,11 +88,11 @@ class Cluster(Holders):
         return stripe
 
     def left_after_a_pass(self, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> int:
-        async def denials(asks: Sequence[Ask]) -> tuple[list[object], float]:
+        async def denials(asks: Sequence[StripeQuery]) -> tuple[list[object], float]:
             return [{} if ask.stripe in self.garbage else None for ask in asks], 0.0
 
         due: Any = SimpleNamespace(among=denials, run_if_due=lambda one_pass: one_pass(), first_live=min)
-        topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), Pace(RealClock(), 2**40)
+        topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), RepairPacer(RealClock(), 2**40)
         one = Repairer(
             context_of(advanced, topology=topology, liveness=due),
             self,
@@ -102,7 +102,7 @@ class Cluster(Holders):
             schedule=due,
             pace=pace,
         )
-        asyncio.run(one.look())
+        asyncio.run(one.run_pass())
         return one.report.left
 
 
@@ -174,7 +174,7 @@ def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_t
 
     liveness, passes = Liveness(Sender("n0", 1), ["n1"], RealClock()), list[bool]()
     topology = seen_by("n0", ReplicaSet(("n0", "n1"), 2))
-    schedule = Schedule(topology, liveness, RealClock(), every_s=3600, again_s=1)
+    schedule = PassSchedule(topology, liveness, RealClock(), every_s=3600, again_s=1)
     for is_draining in (True, True, False, False):
         liveness.draining = is_draining
         asyncio.run(schedule.run_if_due(one_pass))

@@ -11,17 +11,17 @@ from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
 from impl.node.cache import tiering
-from impl.node.cache.tier import Tier
+from impl.node.cache.tier import ArchiveTier
 from impl.node.cache.tiering import Tiering
 from impl.node.coordinator.coordinator import Chosen
-from impl.node.coordinator.reader import Known
+from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.change import Change, Result
 from impl.tests.waiting import run_in_idle_time
 
 WAIT_S: Final = 20.0
 
 
-class Room:
+class Part:
     """Any part of the node; it appends its name to `closed` when it has been closed."""
 
     def __init__(self, name: str, closed: list[str], *, is_silent: bool = False) -> None:
@@ -44,11 +44,11 @@ def _context() -> MagicMock:
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     """A Tiering with only those parts that have to be closed."""
     parts: list[Any] = [
-        Room(name, closed, is_silent=is_silent and name == "archive")
-        for name in ("archive", "archivist", "fetcher", "importer")
+        Part(name, closed, is_silent=is_silent and name == "archive")
+        for name in ("archive", "write-back", "fetcher", "importer")
     ]
     archive, write_back, fetcher, importer = parts
-    built = Tiering(_context(), Mock(tier=Tier(archive, ArchiveSettings())), fetcher, Mock(), importer, Mock())
+    built = Tiering(_context(), Mock(tier=ArchiveTier(archive, ArchiveSettings())), fetcher, Mock(), importer, Mock())
     built._write_back = write_back
     return built
 
@@ -57,13 +57,13 @@ def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pyt
     monkeypatch.setattr(tiering, "CLOSE_S", 0.05)
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
-    assert closed == ["importer", "archivist", "fetcher"]
+    assert closed == ["importer", "write-back", "fetcher"]
 
 
 def test_what_uses_the_archive_ends_before_it() -> None:
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
-    assert closed == ["importer", "archivist", "fetcher", "archive"]
+    assert closed == ["importer", "write-back", "fetcher", "archive"]
 
 
 # -- write-through
@@ -79,7 +79,7 @@ class Refusing:
         self._error = error
         self._is_of_object = is_of_object
 
-    async def through(self, path: str, known: Known) -> None:
+    async def through(self, path: str, known: ChosenHead) -> None:
         raise self._error
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
@@ -101,15 +101,15 @@ class Refusing:
 def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_very_object(
     error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         absent: Any = SimpleNamespace()
         refusing: Any = Refusing(error, is_of_object)
-        tier = Tier(absent, ArchiveSettings(kind="s3", mode="write_through"))
+        tier = ArchiveTier(absent, ArchiveSettings(kind="s3", mode="write_through"))
         tiering = Tiering(_context(), Mock(tier=tier), absent, Mock(through=refusing.through), absent, absent)
         tiering.refusals = refusing
         result = Result(HEAD, "applied", None)
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)
 
     with pytest.raises(OutcomeUnknown) as raised:
-        run_in_idle_time(story())
+        run_in_idle_time(scenario())
     assert (type(raised.value), raised.value.outcome) == (expected, outcome)

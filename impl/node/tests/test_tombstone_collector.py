@@ -26,11 +26,11 @@ PATHS: Final = ["a", "b", "c"]
 GRACE_S: Final = 10.0
 
 
-@pytest.mark.parametrize("error", [DiskFull("no room"), ValueError("a bug")])
+@pytest.mark.parametrize("error", [DiskFull("no space"), ValueError("a bug")])
 def test_one_that_fails_keeps_no_other_from_being_forgotten(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             for path in PATHS:
                 await _delete(store, path, 1)
@@ -44,19 +44,19 @@ def test_one_that_fails_keeps_no_other_from_being_forgotten(
                 return await apply(path, *step)
 
             monkeypatch.setattr(store.registers, "apply", fail)
-            assert await collector.look() == 0, "they are young"
+            assert await collector.run_pass() == 0, "they are young"
             clock.s += GRACE_S
-            assert await collector.look() == 2
+            assert await collector.run_pass() == 2
             monkeypatch.setattr(store.registers, "apply", apply)
-            assert await collector.look() == 1
+            assert await collector.run_pass() == 1
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with opened(tmp_path) as store:
             await _delete(store, "a", 1)
             clock, scan = Clock(), store.queries.tombstones
@@ -67,12 +67,12 @@ def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_t
                 await _delete(store, "a", 3)
                 return rows
 
-            await collector.look()
+            await collector.run_pass()
             clock.s += GRACE_S
             monkeypatch.setattr(store.queries, "tombstones", scan_and_delete)
-            assert await collector.look() == 0
+            assert await collector.run_pass() == 0
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 async def _delete(store: Store, path: str, generation: int) -> None:

@@ -53,11 +53,11 @@ class Parts:
 class Others:
     """The answers of the other replicas, by name."""
 
-    def __init__(self, **answers: bytes | AmberioError) -> None:
-        self._answers = answers
+    def __init__(self, **responses: bytes | AmberioError) -> None:
+        self._responses = responses
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
-        response = self._answers[node]
+        response = self._responses[node]
         if isinstance(response, AmberioError):
             raise response
         return [response]
@@ -82,7 +82,7 @@ def test_a_part_that_is_missing_here_is_fetched_and_kept() -> None:
     assert parts.kept == [REF.digest]
 
 
-@pytest.mark.parametrize("keeping", [DiskFull("no room"), FAILS])
+@pytest.mark.parametrize("keeping", [DiskFull("no space"), FAILS])
 def test_a_disk_that_cannot_keep_a_part_does_not_stand_in_the_way_of_serving_it(keeping: AmberioError) -> None:
     assert read(Parts(MISSING, keeping), Others(n2=PART)) == PART
 
@@ -97,7 +97,7 @@ def test_a_part_on_a_disk_that_fails_is_not_called_lost() -> None:
 
 
 def test_a_part_that_nobody_has_whole_is_lost() -> None:
-    with pytest.raises(ChecksumMismatch, match="could not be had"):
+    with pytest.raises(ChecksumMismatch, match="could not be fetched"):
         read(Parts(ChecksumMismatch("corrupt")), Others(n2=MISSING, n3=b"other bytes"))
 
 
@@ -123,12 +123,12 @@ def test_bytes_that_are_gone_with_the_head_that_named_them_are_no_damage(
         object_bytes_max=1 << 30,
     )
 
-    async def look(path: str) -> Head | None:
+    async def read_head(path: str) -> Head | None:
         return now
 
     async def whole() -> None:
         body = uploads.read(0, ReplicaSet(("n1",), 1), HEAD, 0, len(PART))
-        async for _ in unless_replaced("p", HEAD, body, look):
+        async for _ in unless_replaced("p", HEAD, body, read_head):
             pytest.fail("there are no bytes")
 
     with pytest.raises(raises):

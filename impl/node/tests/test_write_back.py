@@ -1,4 +1,4 @@
-"""Shipping and settling go on after failures: they wait neither long after the reason has gone, nor for other paths."""
+"""Shipping and finalizing resume soon after a failure, and one failing path does not block others."""
 
 import asyncio
 from functools import partial
@@ -10,7 +10,7 @@ from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
-from impl.node.cache.write_back import Places
+from impl.node.cache.write_back import CountingSemaphore
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
 from impl.protocol.tiering import on_confirm, on_finalize
 from impl.storage.store import Store
@@ -41,26 +41,26 @@ class Here(Others):
 
 
 def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         for full_s in (1.0, 5.0, 20.0):
             here = Here(full_s)
             ships = write_back(store, here, here)
             while not here.tried_s or here.tried_s[-1] < full_s:
                 await ships.ship_due()
-                while ships._shipping:  # noqa: ASYNC110 # the story's time is bounded
+                while ships._shipping:  # noqa: ASYNC110 # the scenario's time is bounded
                     await asyncio.sleep(0)
                 here.now_s += 0.25
             assert here.tried_s[-1] <= 2 * full_s + 1
             assert len(here.tried_s) < 10, "it leaves the disk alone"
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
 
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         here = Here(0.0)
         ships, oldest_ms = write_back(store, here, here, AdvancedSettings(job_page_rows=2)), [0]
 
@@ -76,11 +76,11 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
         await ships.close()
         assert ships._oldest_ms == oldest_ms[0] > 2
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         store.registers.backlog.lose(
             2 * ADVANCED_DEFAULTS.job_page_rows, 0, 0
         )  # each is subtracted, and was never added
@@ -90,23 +90,23 @@ def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_the
         await asyncio.gather(*ships._shipping.values())
         assert here.tried_s
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 LIFETIME_S = ArchiveSettings().request_lifetime_s
 
 
-class Settles(Others):
+class Finalizer(Others):
     """A node whose archive holds everything, but for the paths in `errors`, of which it reports these errors."""
 
     def __init__(self, store: Store, errors: dict[str, Exception]) -> None:
         super().__init__(UNSHIPPED)
         self.errors = errors
-        self.looked_at: list[str] = []
+        self.probed: list[str] = []
         self._store = store
 
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool:
-        self.looked_at.append(path)
+        self.probed.append(path)
         if path in self.errors:
             raise self.errors[path]
         finalize = partial(
@@ -127,66 +127,66 @@ async def unfinalized(store: Store) -> list[str]:
 
 
 @pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
-def test_a_path_that_cannot_be_settled_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
-    async def story(store: Store) -> None:
+def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
+    async def scenario(store: Store) -> None:
         await archive(store, "a", "b", "c")
-        here = Settles(store, {"a": error})
-        settles = write_back(store, here, here)
-        await settles.finalize_due()
-        assert not here.looked_at, "an older request may still arrive"
+        here = Finalizer(store, {"a": error})
+        finalizer = write_back(store, here, here)
+        await finalizer.finalize_due()
+        assert not here.probed, "an older request may still arrive"
         here.now_s += LIFETIME_S
-        await settles.finalize_due()
+        await finalizer.finalize_due()
         assert await unfinalized(store) == ["a"]
         here.errors.clear()
-        await settles.finalize_due()
+        await finalizer.finalize_due()
         assert await unfinalized(store) == []
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
 def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         await archive(store, "a", "b", "c")
-        here = Settles(store, {"a": error})
-        settles = write_back(store, here, here)
-        await settles.finalize_due()
+        here = Finalizer(store, {"a": error})
+        finalizer = write_back(store, here, here)
+        await finalizer.finalize_due()
         here.now_s += LIFETIME_S
         with pytest.raises(type(error)):
-            await settles.finalize_due()
-        assert here.looked_at == ["a"]
+            await finalizer.finalize_due()
+        assert here.probed == ["a"]
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
-def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
+def test_however_many_paths_are_to_be_finalized_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
 
-    async def story(store: Store) -> None:
+    async def scenario(store: Store) -> None:
         await archive(store, *"abcde")
-        here = Settles(store, {})
-        settles = write_back(store, here, here, AdvancedSettings(grace_timers_max=2))
+        here = Finalizer(store, {})
+        finalizer = write_back(store, here, here, AdvancedSettings(grace_timers_max=2))
         while await unfinalized(store):
-            await settles.finalize_due()
-            assert len(settles._confirmed_since) <= 2
+            await finalizer.finalize_due()
+            assert len(finalizer._confirmed_since) <= 2
             here.now_s += LIFETIME_S
-        assert here.looked_at == [*"abcde"]
+        assert here.probed == [*"abcde"]
 
-    run(tmp_path, story)
+    run(tmp_path, scenario)
 
 
-def test_a_place_is_in_use_from_when_it_is_taken_until_it_is_given_back() -> None:
-    async def story() -> None:
-        places = Places(2)
-        assert places.taken == 0
-        async with places:
-            await places.acquire()
-            waiting = asyncio.create_task(places.acquire())
+def test_a_permit_is_in_use_from_when_it_is_taken_until_it_is_given_back() -> None:
+    async def scenario() -> None:
+        permits = CountingSemaphore(2)
+        assert permits.taken == 0
+        async with permits:
+            await permits.acquire()
+            waiting = asyncio.create_task(permits.acquire())
             await asyncio.sleep(0)
-            assert places.taken == 2, "who waits has none"
-            places.release()
+            assert permits.taken == 2, "a waiter holds no permit"
+            permits.release()
             await waiting
-            assert places.taken == 2
-            places.release()
-        assert places.taken == 0
+            assert permits.taken == 2
+            permits.release()
+        assert permits.taken == 0
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -55,9 +55,9 @@ def test_an_error_is_shown_escaped_at_the_terminal_and_to_clients(capsys: pytest
     warn(*HOSTILE.split("\n"))
     first, second, _ = capsys.readouterr().err.split("\n")
     assert first.isprintable() and (first[:11], second) == ("amberio: a\\", "amberio: g")
-    answered = error_response(NeverWritten(f"there is no {HOSTILE}"), "1")
-    assert isinstance(answered.body, bytes)
-    assert msgspec.json.decode(answered.body)["error"]["message"].isprintable()
+    response = error_response(NeverWritten(f"there is no {HOSTILE}"), "1")
+    assert isinstance(response.body, bytes)
+    assert msgspec.json.decode(response.body)["error"]["message"].isprintable()
     listed = json_response(200, [HOSTILE, "größe"]).body
     assert isinstance(listed, bytes)
     assert listed.decode().replace("\x7f", "").isprintable() and msgspec.json.decode(listed) == [HOSTILE, "größe"]

@@ -30,7 +30,7 @@ import msgspec
 
 from impl.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.model import NULL_VERSION, Head, Stored
-from impl.node.interface import Made, ObjectNode, Written
+from impl.node.interface import ObjectNode, WriteResult, Written
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_head, path_of
@@ -124,7 +124,7 @@ class BucketGuard:
         if head is None or head.deleted or creation_id_of(head) != bucket.creation_id:
             raise NoSuchBucket(BucketName=bucket.name)
 
-    async def revalidate(self, bucket: Bucket, path: str, written: Made, token: str) -> None:
+    async def revalidate(self, bucket: Bucket, path: str, written: WriteResult, token: str) -> None:
         """Confirm that a write can be acknowledged: its bucket exists, and a delete of it will see the object.
 
         Call this before acknowledging anything that must keep a bucket from being deleted, with the bucket as it was
@@ -172,7 +172,7 @@ class BucketGuard:
         return written.outcome != "refused"
 
 
-def _still_there(written: Made) -> Condition:
+def _still_there(written: WriteResult) -> Condition:
     """The condition for undoing a write: none for its own version, but the null version may be replaced by now."""
     if written.version != NULL_VERSION:
         return NO_CONDITION

@@ -15,7 +15,7 @@ from impl.background import BackgroundTask, Job
 from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
-from impl.node.interface import ObjectNode, Replica
+from impl.node.interface import ObjectNode, ReplicaOperations
 from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0
@@ -34,7 +34,7 @@ class UploadMeter:
 class UploadMetrics(Job):
     """Counts the active uploads in the background."""
 
-    def __init__(self, node: ObjectNode, replica: Replica, meter: UploadMeter, clock: Clock) -> None:
+    def __init__(self, node: ObjectNode, replica: ReplicaOperations, meter: UploadMeter, clock: Clock) -> None:
         self.tasks = (BackgroundTask("counting uploads", self._run_pass, self._wait, waits_first=True),)
         self._node = node
         self._replica = replica

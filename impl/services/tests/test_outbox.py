@@ -9,10 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.tests.double import NodeDouble, Written
+from impl.api.tests.double import NodeDouble
 from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
+from impl.node.interface import Written
 from impl.protocol.change import NO_CONDITION
 from impl.services.objects.writers import Writers
 from impl.services.outbox import ABANDON_MS, UNCONFIRMED_MAX, Origin

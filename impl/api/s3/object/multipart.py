@@ -30,7 +30,7 @@ from impl.api.s3.wire.responses import (
 )
 from impl.config.tiers import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
-from impl.node.interface import Made
+from impl.node.interface import WriteResult
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import (
     EntityTooLarge,
@@ -238,7 +238,7 @@ async def _completed_before(call: S3Call, write_id: str) -> Response:
     raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
 
-def _completed(call: S3Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Response:
+def _completed(call: S3Call, written: WriteResult, checksum: Checksum | None, attributes: Attributes) -> Response:
     etag = written.etag or ""
     location = call.request.base_url + call.request.path
     completed = CompleteMultipartUploadResult(

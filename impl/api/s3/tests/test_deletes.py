@@ -8,8 +8,9 @@ from itertools import product
 import pytest
 
 from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
-from impl.api.tests.double import NOW_MS, NodeDouble, Written
+from impl.api.tests.double import NOW_MS, NodeDouble
 from impl.model import NULL_VERSION
+from impl.node.interface import Written
 from impl.protocol.change import Condition
 
 KEY = f"{BUCKET}/k"

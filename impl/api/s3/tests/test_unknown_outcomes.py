@@ -7,10 +7,11 @@ from xml.etree import ElementTree
 import pytest
 
 from impl.api.http.exchange import Request, Response
-from impl.api.tests.double import NodeDouble, Written
+from impl.api.tests.double import NodeDouble
 from impl.config.apis import S3Settings
 from impl.errors import NoQuorum
 from impl.model import NULL_VERSION, UPLOADS_START, Head
+from impl.node.interface import Written
 from impl.protocol.change import Condition
 from impl.server.tests.rig import services_over
 

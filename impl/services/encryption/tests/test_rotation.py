@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from impl.api.tests.double import NodeDouble, Written
+from impl.api.tests.double import NodeDouble
 from impl.config.limits import AdvancedSettings
 from impl.environment import RealClock, RealRandom
 from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
 from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored, WholeBody
+from impl.node.interface import Written
 from impl.protocol.change import NO_CONDITION
 from impl.services.encryption import rotation
 from impl.services.encryption.envelope import Method

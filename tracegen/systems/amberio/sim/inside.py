@@ -166,7 +166,7 @@ class Inside:
     def beyond_bounds(self) -> Iterator[str]:
         """What is wrong with its accounts of memory for bodies. They are right at any time."""
         uploads = self.running.node._uploads
-        for room in (uploads._write_room, uploads._read_room):
+        for room in (uploads._write_budget, uploads._read_budget):
             sizes = [loan.size_bytes for loan in room._loans]
             if room.held_bytes != sum(sizes) or room.held_bytes > max((room._bytes_max, *sizes)):
                 yield f"lends more or less memory for {room._what} than it counts, or than it has"
@@ -183,7 +183,7 @@ class Inside:
         held = self.running.in_use()
         node = self.running.node
         held["changes of leased paths"] = len(node._coordinator._pinning._grants._changes)
-        held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
+        held["recalls of memory"] = node._uploads._write_budget._is_recalling + node._uploads._read_budget._is_recalling
         held["registers to recover"] = len(self.running.recoverer._lost)
         if (tiering := self.running.tiering) is not None:
             held["fetches from the archive"] = len(tiering._fetcher._fetching)

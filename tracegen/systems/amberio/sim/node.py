@@ -186,7 +186,7 @@ class SimNode:
             server = await self._unless_ended(now, self._start(now, is_new))
         except AmberioError as error:
             self._end(now)
-            kind = HitByAnotherFault if self._is_struck(now) else HarnessError  # that fault starts it when it ends
+            kind = HitByAnotherFault if self._is_under_fault(now) else HarnessError  # that fault starts it when it ends
             raise kind(f"{self.name} does not start: {error}") from error
         if server is None:
             raise HitByAnotherFault(f"{self.name} was killed while it started")
@@ -311,7 +311,7 @@ class SimNode:
     async def _watch(self, now: _Incarnation, server: Server) -> None:
         """Stop the node once its disk has failed, as the server does."""
         await server.runtime.failed.wait()
-        is_meant = self._is_struck(now)
+        is_meant = self._is_under_fault(now)
         try:
             await self._stop(now, server)
         except Exception as error:
@@ -323,7 +323,7 @@ class SimNode:
             self.failed.append(f"{self.name} stopped itself as its disk failed ({log})")
         self._loop.call_soon(self._after_failure, now, context=contextvars.Context())
 
-    def _is_struck(self, now: _Incarnation) -> bool:
+    def _is_under_fault(self, now: _Incarnation) -> bool:
         """Does a fault explain an error of its disk? One may arrive after the disk was repaired."""
         return self.disk.is_failing or self._loop.time() < now.errors_until_s
 
@@ -387,7 +387,7 @@ class SimNode:
         return [] if now is None else [f"{self.name}: {request}" for request in now.serving]
 
     def inside(self) -> Inside | None:
-        """A look inside the node; None unless it is running."""
+        """A view into the node; None unless it is running."""
         now = self._now
         return None if now is None or now.server is None or now.is_draining else Inside(now.server.runtime)
 

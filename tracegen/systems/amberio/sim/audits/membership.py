@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from impl.errors import AmberioError, InvalidArgument, MembershipConflict
 from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
-from impl.node.membership.changes import Changes, MembershipChange, NodeChange, Plan
-from impl.node.membership.ledger import IN_FLIGHT_S, Durability, Entry, Ledger, Survives
+from impl.node.membership.changes import ChangePlan, Changes, MembershipChange, NodeChange
+from impl.node.membership.ledger import IN_FLIGHT_S, Durability, Ledger, LedgerEntry, Survives
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from tracegen.backends.sim.vfs import is_intact
@@ -116,7 +116,7 @@ def slot_bytes(nodes: Sequence[SimNode], membership: Membership) -> float:
     return size_bytes / sum(len(group.nodes) for group in membership.groups)
 
 
-def false_promises(plan: Plan, before: Membership, after: Membership, least_slot_bytes: float) -> Iterator[str]:
+def false_promises(plan: ChangePlan, before: Membership, after: Membership, least_slot_bytes: float) -> Iterator[str]:
     """`after` is the membership once the planned change has settled."""
     pairs = [(set(old.nodes), set(new.nodes)) for old, new in zip(before.groups, after.groups, strict=True)]
     gains = Counter(node for old, new in pairs for node in new - old)
@@ -178,8 +178,8 @@ async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
         return []
     moves, before = inside.running.moves, (_on_disks(nodes), _shards(nodes))
 
-    async def ask() -> tuple[Durability, dict[str, Entry], list[Entry | None]]:
-        totals = moves.count_copies(mends=False)
+    async def ask() -> tuple[Durability, dict[str, LedgerEntry], list[LedgerEntry | None]]:
+        totals = moves.count_copies(repairs=False)
         entries = await _count(moves.ledger, len(moves.epochs.current.groups)) or {}
         singles = [await moves.ledger.of_path(path) for path in (*entries, "a path/that nobody wrote")]
         return await _ended(totals), entries, singles
@@ -200,9 +200,9 @@ async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
 
 async def mend(moves: Moves) -> list[str]:
     """Ask for a pass that mends while one that only counts is running. There must be something to mend."""
-    before = await _ended(moves.count_copies(mends=False))
-    moves.count_copies(mends=False)
-    totals = await _ended(moves.count_copies(mends=True))
+    before = await _ended(moves.count_copies(repairs=False))
+    moves.count_copies(repairs=False)
+    totals = await _ended(moves.count_copies(repairs=True))
     is_right = before.short and totals.ended_ms and (totals.objects, totals.short) == (before.objects, 0)
     return [] if is_right else [f"the ledger had {before}, and after mending {totals}"]
 
@@ -227,15 +227,15 @@ async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet])
     return problems
 
 
-async def _count(ledger: Ledger, slots: int) -> dict[str, Entry] | None:
+async def _count(ledger: Ledger, slots: int) -> dict[str, LedgerEntry] | None:
     try:
-        pages = ledger.pages(range(slots), is_full=True, mends=False)
+        pages = ledger.pages(range(slots), is_full=True, repairs=False)
         return {entry.path: entry async for entries, _ in pages for entry in entries}
     except AmberioError:
         return None
 
 
-def _false_copies(path: str, entry: Entry | None, copies: _Copies, group: ReplicaSet) -> Iterator[str]:
+def _false_copies(path: str, entry: LedgerEntry | None, copies: _Copies, group: ReplicaSet) -> Iterator[str]:
     held = {node: copy for node, copy in copies.items() if node in group.nodes}
     chosen = max((copy.accepted for copy in held.values() if _is_chosen(copy, held, group)), default=NO_BALLOT)
     current = {node: copy for node, copy in held.items() if copy.accepted >= chosen}
@@ -248,7 +248,7 @@ def _false_copies(path: str, entry: Entry | None, copies: _Copies, group: Replic
             yield f"the ledger counts a copy of {path} on {node}, where a part is missing or damaged"
 
 
-def _false_shards(entry: Entry, stripes: Mapping[PartRef, Sequence[Copy]]) -> Iterator[str]:
+def _false_shards(entry: LedgerEntry, stripes: Mapping[PartRef, Sequence[Copy]]) -> Iterator[str]:
     assert entry.shards is not None
     for stripe, held in stripes.items():
         if entry.shards.verified > len({index for _, index in held}):

@@ -71,7 +71,7 @@ async def body_is_lost(site: Site) -> None:
     await site.start("n3")
     await site.must(500, "GET", "rewritten")
     await until("the new disk has the intact body", lambda: "n3" in site.holders("intact"))
-    totals = await site.durability("n1", mends=True)
+    totals = await site.durability("n1", repairs=True)
     expect("the objects that are short, and what they survive", (totals.short, totals.slots[0].nodes), (2, -1))
     await site.put("rewritten")
     await site.delete("deleted")
@@ -111,7 +111,7 @@ async def mended_by_hand(site: Site) -> None:
     await site.start("n2", "n3")
     expect("the objects that are short", (await site.durability("n1")).short, 1)
     expect("who has the body", site.holders("a"), ["n1", "n3"])
-    expect("the objects that are short after mending", (await site.durability("n1", mends=True)).short, 0)
+    expect("the objects that are short after mending", (await site.durability("n1", repairs=True)).short, 0)
     expect("who has the body", site.holders("a"), ["n1", "n2", "n3"])
 
 

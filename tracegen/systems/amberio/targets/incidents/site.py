@@ -178,11 +178,11 @@ class Site:
             await asyncio.sleep(POLL_S)
         expect(f"whether the change waits for `{reason}`, by {lines}", any(reason in line for line in lines), True)
 
-    async def durability(self, node: str, *, mends: bool = False) -> Durability:
+    async def durability(self, node: str, *, repairs: bool = False) -> Durability:
         """A whole pass of a node's ledger."""
 
         async def begin() -> Durability:
-            return self.running(node).moves.count_copies(mends=mends)
+            return self.running(node).moves.count_copies(repairs=repairs)
 
         totals = await self.at(node, begin())
         await until("the ledger has counted", lambda: totals.ended_ms or totals.trouble)

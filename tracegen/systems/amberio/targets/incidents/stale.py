@@ -69,7 +69,7 @@ async def last_copy_is_slow(site: Site) -> None:
         await site.must(200, "GET", "a", at="n1")
         site.cluster.disk(slow).delay_s = 0.0
         await asyncio.sleep(A_WHILE_S)
-    await site.durability("n1", mends=True)
+    await site.durability("n1", repairs=True)
 
 
 async def stale_node_has_promised(site: Site) -> None:

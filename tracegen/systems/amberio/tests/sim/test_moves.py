@@ -153,8 +153,8 @@ def test_a_move_restores_the_copy_that_a_staying_replica_has_lost(tmp_path: Path
 def test_a_count_that_mends_does_not_settle_for_one_that_does_not(tmp_path: Path) -> None:
     async def story(cluster: Operated) -> None:
         async def count_twice() -> None:
-            for mends in (False, True):
-                cluster.running().moves.count_copies(mends=mends)
+            for repairs in (False, True):
+                cluster.running().moves.count_copies(repairs=repairs)
 
         await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
         await asyncio.sleep(0.5)
@@ -170,7 +170,7 @@ def test_a_count_that_mends_does_not_settle_for_one_that_does_not(tmp_path: Path
 def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path: Path) -> None:
     async def story(cluster: Operated) -> None:
         async def count() -> None:
-            cluster.running().moves.count_copies(mends=True)
+            cluster.running().moves.count_copies(repairs=True)
 
         await cluster.put("only", 1)
         await cluster.kill("n1")
