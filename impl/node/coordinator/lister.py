@@ -264,7 +264,7 @@ class Lister:
     async def _take_deletions(self, responses: dict[str, _Response], horizon: bytes | None) -> set[str]:
         """The paths whose deletion is chosen, as a quorum reports it alike.
 
-        Other deletions are added to the registers, to be finalized like any disagreement. A node that did not report a
+        Other deletions are added to the registers, to be resolved like any disagreement. A node that did not report a
         deletion that others did may have skipped it, and is asked whether it has the same.
         """
         reports = Counter(

@@ -5,6 +5,6 @@ names.py       this node as a replica: which stripes its heads name, or are abou
 holders.py     asks any node's holder or replica; calls.py has the messages
 homes.py       which code a path should have, and where its shards belong
 stripes.py     writes and reads one stripe; gathering.py fetches its shards
-impl/node/maintenance/stripe_
+
 Their background tasks are in impl/node/maintenance/striping.py.
 """

@@ -90,7 +90,7 @@ class StripePinning:
     async def deny(self, asks: Sequence[StripeQuery], epoch: int) -> list[str | None]:
         """For each stripe, a trace event if no head here names it or is about to, else None.
 
-        Raises NotReady unless this node is in that epoch, and knows that its disks are not rolled-back disks.
+        Raises NotReady unless this node is in that epoch, and knows that its disks were not rolled back.
         """
         self._check_able(epoch)
         asked, walk = {(ask.slot, ask.stripe) for ask in asks}, object()

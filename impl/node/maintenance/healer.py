@@ -2,7 +2,7 @@
 
 Each node heals only itself, so no two undo each other's work, and it asks the others only for what they would report to
 a reader. Slots are compared by digest, then path by path by accepted ballot. The parts of a head are fetched before the
-head is adopted. If a promise forbids adopting a head, a full round of the register finalizes it. Spec: Adopt.
+head is adopted. If a promise forbids adopting a head, a full round of the register resolves it. Spec: Adopt.
 """
 
 import asyncio

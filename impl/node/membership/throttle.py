@@ -21,7 +21,7 @@ PAUSE_S_MAX: Final = 0.5
 
 
 class Throttle:
-    """One budget for all that a node moves. A new rate applies at once. `ask_load` finds the highest `Load.share`."""
+    """One budget for all that a node moves. A new rate applies at once. `ask_load` finds the highest load."""
 
     def __init__(self, epochs: Epochs, clock: Clock, ask_load: Callable[[], Awaitable[float]]) -> None:
         self._epochs = epochs

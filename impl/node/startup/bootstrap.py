@@ -1,6 +1,6 @@
 """Decides a starting node's disk generation: is its disk new, or was an earlier one lost?
 
-*A disk with data* may be rolled back, restored from a backup, that lacks recent promises and accepted heads. So a
+*A disk with data* may have been rolled back to a backup that lacks recent promises and accepted heads. So a
 starting node asks all others how far its disks had come (impl/storage/watermarks.py). A rolled-back disk is
 quarantined, which leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are
 normal, and some node may be down. So a rolled-back disk goes undetected while all nodes that know better are
