@@ -24,10 +24,10 @@ def _measure(store: Nodes, runs: str) -> None:
     options = ["--endpoint", store.url(), "--keys", f"{ACCESS_KEY}:{SECRET}", "--runs", runs]
     before, store_s = os.times(), store.cpu_s()
     done = subprocess.run([sys.executable, "-m", "tracegen", "s3", "--json", *options], stdout=subprocess.PIPE)
-    after, certificate = os.times(), msgspec.json.decode(done.stdout, type=Verdict)
-    requests = certificate.about["requests"]
+    after, verdict = os.times(), msgspec.json.decode(done.stdout, type=Verdict)
+    requests = verdict.about["requests"]
     cpu_s = after.children_user + after.children_system - before.children_user - before.children_system
     print(f"{requests} requests in {after.elapsed - before.elapsed:.0f} s, load {os.getloadavg()[0]:.1f}")
     print(f"CPU: {cpu_s:.0f} s for the command and TLC, {store.cpu_s() - store_s:.0f} s for the store")
-    print("not held:", ", ".join(each.name for each in certificate.checks if each.status != "accepted"))
-    print("TLC:", result(certificate.check("tlc-replay")))
+    print("not held:", ", ".join(each.name for each in verdict.checks if each.status != "accepted"))
+    print("TLC:", result(verdict.check("tlc-replay")))

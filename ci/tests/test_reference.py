@@ -14,7 +14,7 @@ import tracegen.cli.main
 from checker.cli.program import ExitCodes
 from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
-from tracegen.systems.amberio.node_config import Site, node_config
+from tracegen.systems.amberio.node_config import NodeSite, node_config
 from tracegen.systems.amberio.scenario import ClusterShape
 
 
@@ -38,7 +38,7 @@ def test_every_command_has_a_row_of_exit_codes_and_shows_it(app: typer.Typer, co
 
 
 def test_the_schema_accepts_a_configuration_that_the_harness_runs() -> None:
-    sites = [Site(f"n{number}", "host", number, ["/disk"], "/traces") for number in range(1, 6)]
+    sites = [NodeSite(f"n{number}", "host", number, ["/disk"], "/traces") for number in range(1, 6)]
     tree = node_config(sites[0], sites, ClusterShape(5, 5, 3), "a-secret", routes={"n2": "proxy:1"})
     jsonschema.validate(tree, configuration.json_schema())
 

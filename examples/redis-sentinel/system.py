@@ -50,16 +50,16 @@ class RedisSentinel(System):
 
     def failover(self, control: Control) -> str:
         """Cut the master off from its replicas, and then from the Sentinels. Each step waits for its effect."""
-        old = control.until("a master with two replicas", self._settled_master)
+        old = control.until("a master with two replicas", self._stable_master)
         control.isolate(old, *self.nodes)
         control.await_writes(DOOMED_WRITES)
         control.isolate(old)
         control.until("a promotion", lambda: self.leader() != old)
         control.heal()
-        new = control.until("the old master's demotion", self._settled_master)
+        new = control.until("the old master's demotion", self._stable_master)
         return f"{old} took writes while cut off; the Sentinels promoted {new}, and made {old} its replica"
 
-    def _settled_master(self) -> str | None:
+    def _stable_master(self) -> str | None:
         master = self.leader()
         replicas = [self._ask(name, "INFO", "replication") for name in self.nodes if name != master]
         return master if all(each.get("master_link_status") == "up" for each in replicas) else None

@@ -21,7 +21,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import record
 from tracegen.systems.amberio.targets.volumes import MANIFEST
-from tracegen.systems.block.device import BlockServer, Plan, requests_of
+from tracegen.systems.block.device import BlockPlan, BlockServer, requests_of
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
 
@@ -83,7 +83,7 @@ def test_a_volume_keeps_its_promises_and_its_trace_is_a_behaviour_of_the_spec(tm
     faults = Faults(nodes := BlockNodes(tmp_path, 3, volumes={"trace_file": str(directory / "volumes.ndjson")}))
     waiting = [faults.cut_the_gateway_off, faults.deliver_what_was_held_back, faults.kill_another_node]
     waiting += [faults.cut_all_power, faults.kill_the_gateway]
-    plan = Plan(rounds=len(waiting), requests=80, blocks=32, timeout_s=180)
+    plan = BlockPlan(rounds=len(waiting), requests=80, blocks=32, timeout_s=180)
 
     async def execute() -> None:
         async with AsyncExitStack() as stack:
@@ -113,7 +113,7 @@ def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None
         nodes.start()
 
     run_paths = RunPaths(tmp_path / "run")
-    system = BlockServer(Plan(rounds=2, timeout_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
+    system = BlockServer(BlockPlan(rounds=2, timeout_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
     with running(nodes):
         nodes.do("volumes create disk 1G")
         asyncio.run(record(system, system.scenario, run_paths))

@@ -71,7 +71,7 @@ def test_a_node_that_is_stopped_drains_and_exits_with_0(nodes: Nodes) -> None:
     assert '"event":"Stop"' in trace[-1]
 
 
-def test_a_part_that_rots_is_served_from_another_replica_and_mended(nodes: Nodes) -> None:
+def test_a_part_that_is_corrupt_is_served_from_another_replica_and_repaired(nodes: Nodes) -> None:
     body = b"precious" * 20_000
     nodes.put("n1", "rotting", body)
     nodes.wait_until_replicated("rotting")

@@ -12,7 +12,7 @@ import pytest
 
 from checker.history import read_history
 from integration.support.packages import need
-from tracegen.backends.docker.engine import Mark, connect, left_by
+from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.process import ProcessCluster
 from tracegen.backends.tests.engine import need_engine
 from tracegen.clients.generators import GENERATORS
@@ -111,7 +111,7 @@ def test_signals_reach_a_descendant_that_has_left_the_session(tmp_path: Path) ->
     "place",
     [pytest.param("processes", marks=pytest.mark.deep), pytest.param("containers", marks=pytest.mark.containers)],
 )
-def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
+def test_every_fault_takes_effect_and_none_refuses_a_correct_system(
     place: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     need("faketime")
@@ -131,7 +131,7 @@ def test_every_fault_takes_effect_and_none_accuses_a_correct_system(
     } == set(kinds)
     assert "stored" in (tmp_path / "run/logs/n1.log").read_text()
     if place == "containers":
-        assert left_by(connect(), harness=Mark().harness).count == 0
+        assert left_by(connect(), harness=RunLabel().harness).count == 0
 
 
 @pytest.mark.deep

@@ -60,7 +60,7 @@ ELSEWHERE = {
     "tracegen soak": "tracegen/search/tests/test_soak.py",
     "tracegen replay": "tracegen/search/tests/test_soak.py",
     "tracegen mutants": "tracegen/search/tests/test_mutants.py",
-    "tracegen s3": "tracegen/systems/s3/tests/test_certificate.py",
+    "tracegen s3": "tracegen/systems/s3/tests/test_conformance.py",
     "tracegen system": "tracegen/systems/tests/test_systems.py",
 }
 """Commands, by their beginning, that need more than a shell, or hours; and what runs them, or does the same."""

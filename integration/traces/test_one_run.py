@@ -20,7 +20,7 @@ from checker.trace.load import load
 from checker.verdict import Anomaly
 from checker.verify import Options, verify
 from integration.traces.recombination import MANIFEST, run_of_simulator
-from tracegen.systems.amberio.convergence import Held
+from tracegen.systems.amberio.audits import ReplicaHeads
 
 pytestmark = pytest.mark.gate
 
@@ -143,14 +143,14 @@ def test_a_node_that_ended_cleanly_has_its_stop(run: Path) -> None:
 
 
 def test_a_replica_that_missed_a_write_and_never_took_it_over_is_named(run: Path) -> None:
-    held = Held(run / "traces")
+    held = ReplicaHeads(run / "traces")
     held.read_on()
     assert held.differences() == []
     file = max((run / "traces").glob("n1.*.ndjson"))
     lines = file.read_text().splitlines(keepends=True)
     last = max(number for number, line in enumerate(lines) if '"event":"Accept"' in line and f'{TALK}"' not in line)
     file.write_text("".join([*lines[:last], *lines[last + 1 :]]))
-    without = Held(run / "traces")
+    without = ReplicaHeads(run / "traces")
     without.read_on()
     [difference] = without.differences()
     assert difference.startswith(json.loads(lines[last])["path"])

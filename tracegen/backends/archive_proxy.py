@@ -14,7 +14,7 @@ from urllib.parse import unquote
 import httptools
 
 from tracegen.backends.proxy import HOST, reset
-from tracegen.core.cluster import Way
+from tracegen.core.cluster import ArchiveRoute
 
 REQUEST_BYTES_MAX: Final = 128 * 1024 * 1024
 """Far more than a node sends at once: it uploads in parts."""
@@ -75,7 +75,9 @@ class ArchiveProxy:
     minutes. `late` counts the requests that are held back now.
     """
 
-    def __init__(self, node: str, archive: tuple[str, int], way: Way, request_lifetime_s: float, seed: str) -> None:
+    def __init__(
+        self, node: str, archive: tuple[str, int], way: ArchiveRoute, request_lifetime_s: float, seed: str
+    ) -> None:
         self.node = node
         self.way = way
         self.late = 0

@@ -25,7 +25,7 @@ from tracegen.backends.network import ProxyNetwork
 from tracegen.backends.proxy import HOST
 from tracegen.clients.http import HttpConnection
 from tracegen.core.calling import call, together
-from tracegen.core.cluster import ArchiveBehind, Crossing, Existing, Link, NodeState, PluginCluster, Wire
+from tracegen.core.cluster import ControlledArchive, ExistingObject, Link, NodeState, PluginCluster, ProbeResult, Wire
 from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths, last_lines
@@ -74,7 +74,7 @@ class RealCluster(PluginCluster):
         self._owner = _owner(system)
         self._cleanup = AsyncExitStack()
         self._network = ProxyNetwork(self.members, self._identify, system.probe_path)
-        self._archive: ArchiveBehind | None = None
+        self._archive: ControlledArchive | None = None
         self._runners: dict[str, NodeRunner] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         """Overlapping faults must not start or end a node at the same time."""
@@ -98,13 +98,13 @@ class RealCluster(PluginCluster):
         return None
 
     @property
-    def archive(self) -> ArchiveBehind | None:
+    def archive(self) -> ControlledArchive | None:
         return self._archive
 
-    async def start(self, existing: Sequence[Existing] = ()) -> None:
+    async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         paths, system = self._paths, self.system
         paths.make()
-        for directory in () if self._keep else (paths.disks, paths.copies, paths.platters):
+        for directory in () if self._keep else (paths.disks, paths.copies, paths.backing_stores):
             self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, directory, ignore_errors=True)
         self._cleanup.push_async_callback(self._unmount)
         addresses = await self._open()
@@ -156,7 +156,8 @@ class RealCluster(PluginCluster):
         self._live_runner(node).pause()
 
     def resume(self, node: str) -> None:
-        self._live_runner(node).resume()
+        if self.state(node) != "gone":
+            self._live_runner(node).resume()
 
     def state(self, node: str) -> NodeState:
         return self._runners[node].state() if node in self._runners else "gone"
@@ -176,7 +177,7 @@ class RealCluster(PluginCluster):
     def wire(self, source: str, target: str) -> Wire:
         return self._network.wires[source, target]
 
-    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
         return await self._network.probe(source, target, timeout_s)
 
     async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
@@ -186,7 +187,7 @@ class RealCluster(PluginCluster):
         return self._network.is_bypassed(links)
 
     def disk(self, node: str) -> object:
-        return throttle_of(self._paths.platters / node)
+        return throttle_of(self._paths.backing_stores / node)
 
     async def cut_power(self, node: str) -> int:
         self._disks[node].hold()
@@ -283,7 +284,7 @@ class RealCluster(PluginCluster):
         return code
 
     async def _stop_node(self, node: str) -> str:
-        """Returns what went wrong, if anything."""
+        """Returns the problem, if there is one."""
         if not self.system.exits_cleanly or node in self._may_die:
             await self._end(node, signal.SIGKILL)
             return ""

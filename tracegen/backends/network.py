@@ -15,7 +15,7 @@ from typing import Final, cast
 
 from tracegen.backends import agent
 from tracegen.backends.proxy import HOST, LoopbackWire, Proxy, Routed
-from tracegen.core.cluster import Crossing, Link
+from tracegen.core.cluster import Link, ProbeResult
 from tracegen.core.system import Address
 
 OUTSIDE: Final = ""
@@ -65,11 +65,13 @@ class ProxyNetwork:
     def is_bypassed(self, links: Collection[Link]) -> bool:
         return not self._probe_path and self._used.isdisjoint(links)
 
-    async def probe(self, source: str, target: str, timeout_s: float) -> Crossing:
+    async def probe(self, source: str, target: str, timeout_s: float) -> ProbeResult:
         """Send a request over a link, and wait for the response."""
         is_stalled = self.wires[source, target].is_stalled or self.wires[target, source].is_stalled
         timeout_s = timeout_s if self._probe_path or is_stalled else ECHO_TIMEOUT_S
-        return Crossing(*await agent.probe(*self._proxies[source, target].address, self._probe_path or "/", timeout_s))
+        return ProbeResult(
+            *await agent.probe(*self._proxies[source, target].address, self._probe_path or "/", timeout_s)
+        )
 
     async def is_reset(self, source: str, target: str, timeout_s: float) -> bool:
         """Open a connection, send nothing, and return whether it is reset within this time."""

@@ -32,7 +32,7 @@ def reset(transport: asyncio.BaseTransport) -> None:
 
 
 class LoopbackWire:
-    """The link from `source` to `target`; see `face.Wire`."""
+    """The link from `source` to `target`; see `Wire`."""
 
     def __init__(self, source: str, target: str) -> None:
         self.source = source

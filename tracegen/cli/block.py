@@ -14,7 +14,7 @@ from tracegen.cli.options import AsJson, Runs
 from tracegen.cli.run import checked_run, exit_with
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths, new_run
-from tracegen.systems.block.device import SERVER, BlockServer, Connect, DeviceConnection, Plan
+from tracegen.systems.block.device import SERVER, BlockPlan, BlockServer, Connect, DeviceConnection
 from tracegen.systems.block.iscsi import IscsiDevice
 from tracegen.systems.block.nbd import NbdDevice
 
@@ -30,12 +30,12 @@ def block_command(
         str | None, typer.Option(metavar="COMMAND", help="Your own way to break the server, run in each round.")
     ] = None,
     claim: Annotated[list[Guarantee] | None, typer.Option(help="A further promise to hold it to; repeatable.")] = None,
-    rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = Plan.rounds,
-    requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = Plan.requests,
-    depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = Plan.depth,
-    blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = Plan.blocks,
-    seed: Annotated[int, typer.Option(help="Decides the requests.")] = Plan.seed,
-    timeout: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = Plan.timeout_s,
+    rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = BlockPlan.rounds,
+    requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = BlockPlan.requests,
+    depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = BlockPlan.depth,
+    blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = BlockPlan.blocks,
+    seed: Annotated[int, typer.Option(help="Decides the requests.")] = BlockPlan.seed,
+    timeout: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = BlockPlan.timeout_s,
     runs: Runs = Path("runs"),
     as_json: AsJson = False,
 ) -> None:
@@ -50,7 +50,7 @@ def block_command(
     connect = _connector(nbd or [], iscsi or [])
     if not overwrite:
         raise HarnessError(f"this overwrites the first {4 * blocks} KiB of the device; give --overwrite if it may")
-    plan, run_paths = Plan(rounds, requests, depth, blocks, seed, timeout, claim or ()), new_run(runs, "block")
+    plan, run_paths = BlockPlan(rounds, requests, depth, blocks, seed, timeout, claim or ()), new_run(runs, "block")
     system = BlockServer(plan, connect, partial(_crash, crash, run_paths, timeout) if crash else None, server)
     exit_with(checked_run(system, system.scenario, run_paths), as_json)
 

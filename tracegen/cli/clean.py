@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from checker.terminal import echo
-from tracegen.backends.docker.engine import IMAGE, connect, left_by, remove, runs_there, understood
+from tracegen.backends.docker.engine import IMAGE, connect, engine_errors, left_by, remove, runs_there
 
 
 def clean_command(
@@ -30,7 +30,7 @@ def clean_command(
             f"{len(found.volumes)} volumes"
         )
     if images:
-        with understood():
+        with engine_errors():
             for image in client.images.list(filters={"label": IMAGE}):
                 client.images.remove(str(image.id), force=True)
                 echo(f"removed the image {', '.join(image.tags) or image.short_id}")

@@ -37,9 +37,8 @@ from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
 from tracegen.core.workload import Suite
 from tracegen.faults.registry import PRESETS
-from tracegen.runner import summary
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
-from tracegen.runner.report import read_report
+from tracegen.runner.report import describe_record, describe_run, describe_times, read_report
 from tracegen.runner.run import record, run
 from tracegen.systems.loading import TOY, default_scenario, load, load_scenario
 
@@ -114,8 +113,8 @@ def run_command(
     if as_json:
         echo_json(report)
     else:
-        echo("\n".join([*summary.of_run(report), *summary.of_record(report, read_history(run_paths.root))]))
-        echo("\n".join(summary.of_time(report.stages, run_paths)))
+        echo("\n".join([*describe_run(report), *describe_record(report, read_history(run_paths.root))]))
+        echo("\n".join(describe_times(report.stages, run_paths)))
     raise typer.Exit(UNCHECKED if report.inadequate else REFUSED if report.problems else ACCEPTED)
 
 
@@ -174,9 +173,9 @@ def exit_with(verdict: Verdict, as_json: bool) -> NoReturn:
     else:
         run_paths = RunPaths(Path(verdict.run))
         report = read_report(run_paths)
-        echo("\n".join(summary.of_run(report)))
+        echo("\n".join(describe_run(report)))
         echo_verdict(verdict, read_history(run_paths.root))
-        echo("\n".join(summary.of_time(report.stages | {"check": verdict.stages["total"]}, run_paths)))
+        echo("\n".join(describe_times(report.stages | {"check": verdict.stages["total"]}, run_paths)))
     raise typer.Exit(verdict.exit_code)
 
 

@@ -24,7 +24,7 @@ from tracegen.core.scenario import Rotation
 from tracegen.systems.loading import default_scenario, load
 from tracegen.systems.s3.conformance import Conformance, S3Endpoint
 from tracegen.systems.s3.profiles import PROFILES
-from tracegen.systems.s3.session import Target
+from tracegen.systems.s3.session import S3Target
 from tracegen.systems.s3.wire import DEFAULT_REGION
 
 RUNS: Final = Path("runs/s3")
@@ -89,17 +89,17 @@ def s3_command(
     exit_with(verdict, as_json)
 
 
-def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> Target:
+def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> S3Target:
     for option, name in (("--bucket", bucket), ("--region", region)):
         if name is not None and not _NAME.fullmatch(name):
             raise HarnessError(f"{option} is {name!r}; use a name of letters, digits, dots and hyphens")
     origins = tuple(map(_origin, urls))
     if keys is None:
-        return Target(origins, bucket, region, botocore.session.Session().get_credentials() if urls else None)
+        return S3Target(origins, bucket, region, botocore.session.Session().get_credentials() if urls else None)
     access, _, secret = keys.rpartition(":")
     if not access or not secret or not keys.isprintable():
         raise HarnessError("--keys must be the access key, a colon, and the secret key")
-    return Target(origins, bucket, region, Credentials(access, secret))
+    return S3Target(origins, bucket, region, Credentials(access, secret))
 
 
 def _origin(url: str) -> str:

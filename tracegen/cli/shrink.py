@@ -10,9 +10,7 @@ from checker.progress import Progress
 from checker.report import as_text
 from checker.terminal import echo
 from checker.verdict import RUN
-from tracegen.cli.options import (
-    Trusted,
-)
+from tracegen.cli.options import Trusted
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import ACCEPTED, verify
@@ -72,9 +70,9 @@ def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
 
     async def again() -> int:
         await execute_on("sim", small, small.seed, run_paths, mutants=shrunk.mutants)
-        checked = await verify(run_paths)
-        echo(as_text(checked.verdict))
+        verdict = await verify(run_paths)
+        echo(as_text(verdict))
         needs_tlc = any(check != RUN for check in shrunk.verdict.refused_by)
-        return 1 if needs_tlc and checked.exit_code == ACCEPTED else 0
+        return 1 if needs_tlc and verdict.exit_code == ACCEPTED else 0
 
     return asyncio.run(again())

@@ -32,7 +32,7 @@ class Response:
 
 
 @dataclass(frozen=True)
-class Crossing:
+class ProbeResult:
     """The result of a request sent over a link as a node would send it, and the time it took in milliseconds."""
 
     result: Literal["answered", "broken", "stalled"]
@@ -83,15 +83,15 @@ Outage = Literal["refuses", "silent"]
 
 
 @dataclass
-class WayFaults:
+class RouteFaults:
     """The current faults on one node's route to the archive. Shares are probabilities, drawn for each request.
 
     - `outage`: no request arrives, and answers to earlier requests are lost.
     - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`.
     - `throttle`: the request is refused with 503 SlowDown, and has no effect.
-    - `lose`: the request is carried out, but its answer is lost. Half of these connections break, the others stay
+    - `lose`: the request is executed, but its answer is lost. Half of these connections break, the others stay
       silent.
-    - `cut`: the connection breaks in the middle of a body: half the time the request's, which is then not carried out,
+    - `cut`: the connection breaks in the middle of a body: half the time the request's, which is then not executed,
       and half the time the answer's.
     - `late`: a write arrives up to `late_s` after it was sent, and others overtake it. Until then its sender gets no
       answer, or, half the time, a broken connection.
@@ -114,14 +114,14 @@ class WayFaults:
 
 
 @dataclass
-class Way:
+class ArchiveRoute:
     """One node's route to the archive, which the harness controls. `done` counts the effects of faults, by name."""
 
-    faults: WayFaults = field(default_factory=WayFaults)
+    faults: RouteFaults = field(default_factory=RouteFaults)
     done: Counter[str] = field(default_factory=Counter)
 
 
-class Held(msgspec.Struct, frozen=True):
+class ArchiveEntry(msgspec.Struct, frozen=True):
     """An object in the archive. `generation` comes from its metadata; None if there is no number."""
 
     size_bytes: int
@@ -129,7 +129,7 @@ class Held(msgspec.Struct, frozen=True):
     generation: int | None
 
 
-class Existing(msgspec.Struct, frozen=True):
+class ExistingObject(msgspec.Struct, frozen=True):
     """An object that somebody else wrote into the archive before the cluster used it."""
 
     key: str
@@ -137,7 +137,7 @@ class Existing(msgspec.Struct, frozen=True):
     content_type: str
 
 
-class Change(msgspec.Struct, frozen=True):
+class ArchiveChange(msgspec.Struct, frozen=True):
     """A line of archive.ndjson, in order of arrival: a write that created, replaced or deleted an object, or failed to.
 
     Objects from before the cluster have no line.
@@ -164,7 +164,7 @@ class Change(msgspec.Struct, frozen=True):
         return self.etag is not None
 
 
-class ArchiveBehind(Protocol):
+class ControlledArchive(Protocol):
     """The archive of one run."""
 
     @property
@@ -172,20 +172,20 @@ class ArchiveBehind(Protocol):
         """The number of requests that are held back and will still arrive."""
         ...
 
-    def way(self, node: str) -> Way: ...
+    def route(self, node: str) -> ArchiveRoute: ...
 
     def end_hanging_requests(self, node: str) -> None:
         """A fault is over: break the connections on which the node waits for an answer that will never come."""
 
-    async def try_way(self, node: str, timeout_s: float) -> Crossing:
+    async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
         """Send a small list request, as the node would."""
         ...
 
-    async def contents(self) -> dict[str, Held]:
+    async def contents(self) -> dict[str, ArchiveEntry]:
         """All objects by key, as any S3 client can read them."""
         ...
 
-    def changes(self) -> Sequence[Change]:
+    def changes(self) -> Sequence[ArchiveChange]:
         """All writes that have arrived so far, including refused ones."""
         ...
 
@@ -197,11 +197,11 @@ class Cluster(Protocol):
     def nodes(self) -> tuple[str, ...]: ...
 
     @property
-    def archive(self) -> ArchiveBehind | None:
+    def archive(self) -> ControlledArchive | None:
         """The archive behind the cluster, if there is one that the harness can break and inspect."""
         ...
 
-    async def start(self, existing: Sequence[Existing] = ()) -> None:
+    async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         """Start all nodes, and wait until they are ready. `existing` are in the archive before."""
 
     async def stop(self) -> list[str]:
@@ -244,7 +244,7 @@ class Cluster(Protocol):
 
     def wire(self, source: str, target: str) -> Wire: ...
 
-    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing: ...
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult: ...
 
     async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
         """Open a connection as the first node would, send nothing, and return whether it is reset within this time."""

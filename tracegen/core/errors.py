@@ -10,7 +10,7 @@ _URL_PASSWORD: Final = re.compile(r"(://[^\s:/@]*:)(?!\d+/)[^\s@]{1,200}@")
 
 
 class HarnessError(Exception):
-    """The run could not be carried out (exit code 2): a bad scenario, a port in use, a node that does not start."""
+    """The run could not be executed (exit code 2): a bad scenario, a port in use, a node that does not start."""
 
 
 class HitByAnotherFault(HarnessError):
@@ -34,7 +34,7 @@ class NotSent(Exception):
 
 
 class Lost(Exception):
-    """The request was sent, but no answer came. Its outcome is unknown, and the node may still carry it out later."""
+    """The request was sent, but no answer came. Its outcome is unknown, and the node may still execute it later."""
 
 
 @contextmanager

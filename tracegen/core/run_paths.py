@@ -27,9 +27,9 @@ class RunPaths:
         return self.root / "disks"
 
     @property
-    def platters(self) -> Path:
+    def backing_stores(self) -> Path:
         """The durable content of disks that can lose power; they are mounted below `disks`."""
-        return self.root / "platters"
+        return self.root / "backing_stores"
 
     @property
     def copies(self) -> Path:

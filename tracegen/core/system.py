@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from checker.history import Operation
 from checker.progress import Notify
 from tracegen.core.calling import call
-from tracegen.core.cluster import ArchiveBehind, Cluster, Existing, PluginCluster
+from tracegen.core.cluster import Cluster, ControlledArchive, ExistingObject, PluginCluster
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.reading import TableReader
@@ -85,7 +85,7 @@ class Client:
     """A client that has chosen another node than it was given may name it here, for the history."""
 
     def invoke(self, call: Call) -> Any:
-        """Carry out an operation once, without retries, and with a time-out of a second or two.
+        """Execute an operation once, without retries, and with a time-out of a second or two.
 
         Returning means *ok*, and the result must be JSON. Raising Refused means *refused*. After any other exception
         the outcome is *unknown*: the operation may take effect at any later time, or never.
@@ -104,7 +104,7 @@ class ClientSession(Protocol):
     """Whatever this client wants to keep from one step to the next."""
 
     def invoke(self, function: str, key: str = "", argument: Any = None) -> Operation:
-        """Carry out an operation, and return it as it is recorded, with `outcome` and `result`."""
+        """Execute an operation, and return it as it is recorded, with `outcome` and `result`."""
 
     def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
         """Repeat an operation until it is ok; after an unknown outcome only if `is_repeatable`. Raises HarnessError."""
@@ -176,7 +176,7 @@ class System:
     options: Mapping[str, str] = {}
     """Its settings with their defaults, which `--set NAME=VALUE` overrides."""
     manifest: str | Path | None = None
-    """A manifest, relative to the plug-in. With one, `checker verify` also judges the nodes' events."""
+    """A manifest, relative to the plug-in. With one, `checker verify` also checks the nodes' events."""
 
     image: str | None = None
     """With an image, each node is a container with its own IP address."""
@@ -279,8 +279,8 @@ class System:
         """Called before a cluster is made. It may set the attributes above, or build an image."""
 
     def running_archive(
-        self, cluster: PluginCluster, existing: Sequence[Existing]
-    ) -> AbstractAsyncContextManager[ArchiveBehind | None]:
+        self, cluster: PluginCluster, existing: Sequence[ExistingObject]
+    ) -> AbstractAsyncContextManager[ControlledArchive | None]:
         """The S3 archive behind its nodes, if any, with these objects. It outlives the nodes."""
         return nullcontext()
 

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from checker.history import Fault
 from checker.progress import Notify
 from checker.verdict import Verdict
-from tracegen.core.cluster import Cluster, Existing, PluginCluster
+from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Recorder
 from tracegen.core.run_paths import RunPaths
@@ -56,7 +56,7 @@ class Workload:
     that return lines report problems, for which the run is refused. Raising HarnessError ends the run early.
     """
 
-    def existing(self) -> Sequence[Existing]:
+    def existing(self) -> Sequence[ExistingObject]:
         """The objects that the archive must hold before the cluster starts."""
         return ()
 

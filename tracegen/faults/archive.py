@@ -3,7 +3,7 @@
 import asyncio
 from typing import ClassVar, Final
 
-from tracegen.core.cluster import ArchiveBehind, Cluster, Crossing, WayFaults
+from tracegen.core.cluster import Cluster, ControlledArchive, ProbeResult, RouteFaults
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import PROBE_TIMEOUT_S, Capability, Effect, Nemesis, per_node
 
@@ -13,18 +13,18 @@ class _ArchiveFault(Nemesis[Cluster]):
     may_hit_all = True
 
     @property
-    def archive(self) -> ArchiveBehind:
+    def archive(self) -> ControlledArchive:
         if self.cluster.archive is None:
             raise HarnessError(f'{self.name} needs an archive of kind s3; set [archive] kind = "s3"')
         return self.cluster.archive
 
     @property
-    def routes(self) -> list[WayFaults]:
-        return [self.archive.way(node).faults for node in self.nodes]
+    def routes(self) -> list[RouteFaults]:
+        return [self.archive.route(node).faults for node in self.nodes]
 
-    async def probe(self, timeout_s: float) -> dict[str, Crossing]:
+    async def probe(self, timeout_s: float) -> dict[str, ProbeResult]:
         """Send a request as each target would."""
-        results = await asyncio.gather(*(self.archive.try_way(node, timeout_s) for node in self.nodes))
+        results = await asyncio.gather(*(self.archive.probe_route(node, timeout_s) for node in self.nodes))
         return dict(zip(self.nodes, results, strict=True))
 
     def end_hanging_requests(self) -> None:
@@ -36,6 +36,7 @@ class ArchiveDown(_ArchiveFault):
     """An outage: `reset` refuses connections, and `stall` never responds."""
 
     name = "archive_down"
+    predicate = "cannot reach the archive"
     parameters = ("how",)
 
     async def inject(self) -> None:
@@ -44,7 +45,7 @@ class ArchiveDown(_ArchiveFault):
 
     async def hold(self) -> Effect:
         probes = await self.probe(PROBE_TIMEOUT_S)
-        hits = await self.count_until_end(lambda node: self.archive.way(node).done["outage"])
+        hits = await self.count_until_end(lambda node: self.archive.route(node).done["outage"])
         wanted = "broken" if self.spec.how == "reset" else "stalled"
         details = (f"{node} {probe}, {hits[node]} requests of its own" for node, probe in probes.items())
         return Effect(all(probe.result == wanted for probe in probes.values()), "; ".join(details))
@@ -59,6 +60,7 @@ class ArchiveSlow(_ArchiveFault):
     """Each request is delayed."""
 
     name = "archive_slow"
+    predicate = "has a slow archive"
     parameters = ("delay_ms", "delay_jitter_ms")
 
     async def inject(self) -> None:
@@ -83,14 +85,14 @@ class _RequestFault(_ArchiveFault):
 
     parameters: ClassVar[tuple[str, ...]] = ("share",)
     setting: ClassVar[str]
-    """Its field of `WayFaults`."""
+    """Its field of `RouteFaults`."""
 
     async def inject(self) -> None:
         for route in self.routes:
             setattr(route, self.setting, self.spec.share)
 
     async def hold(self) -> Effect:
-        hits = await self.count_until_end(lambda node: self.archive.way(node).done[self.setting])
+        hits = await self.count_until_end(lambda node: self.archive.route(node).done[self.setting])
         return Effect(any(hits.values()), f"requests to the archive that it hit: {per_node('{}', hits)}")
 
     async def heal(self) -> None:
@@ -102,6 +104,7 @@ class ArchiveThrottle(_RequestFault):
     """Some requests are refused with 503 SlowDown, and have no effect."""
 
     name = "archive_throttle"
+    predicate = "is throttled by the archive"
     setting = "throttle"
 
 
@@ -109,6 +112,7 @@ class ArchiveLostResponse(_RequestFault):
     """Some requests are executed, but their senders get no response."""
 
     name = "archive_lost_response"
+    predicate = "loses responses of the archive"
     setting = "lose"
 
     async def heal(self) -> None:
@@ -120,6 +124,7 @@ class ArchiveCut(_RequestFault):
     """Connections break in the middle of the body of a request or a response."""
 
     name = "archive_cut"
+    predicate = "has its transfers to the archive cut"
     setting = "cut"
 
 
@@ -127,6 +132,7 @@ class ArchiveLate(_RequestFault):
     """Some writes are held back, and arrive after writes that were sent later; possibly after the fault is over."""
 
     name = "archive_late"
+    predicate = "has late writes to the archive"
     setting = "late"
     parameters = ("share", "late_s")
 
@@ -140,6 +146,7 @@ class ArchiveRefuse(_RequestFault):
     """The archive denies access to some keys, always the same ones."""
 
     name = "archive_refuse"
+    predicate = "is denied some keys of the archive"
     setting = "refuse"
 
 

@@ -101,7 +101,7 @@ class DiskRestored(NodeOutage[Cluster]):
     """A disk is backed up when the fault begins, and restored when it ends: the node forgets what happened between."""
 
     name = "disk_restored"
-    predicate = "is killed and has an old copy of its disk put back"
+    predicate = "is killed and has its disk rolled back"
     parameters = ()
     evidence = "restored, {} files differ"
 

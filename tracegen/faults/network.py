@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from tracegen.core.cluster import Cluster, Crossing, Link
+from tracegen.core.cluster import Cluster, Link, ProbeResult
 from tracegen.core.nemesis import PROBE_TIMEOUT_S, C, Capability, Effect, Nemesis
 
 FLAP_PROBE_S: Final = 0.15
@@ -62,9 +62,9 @@ class _LinkFault(Nemesis[C]):
         for link in self.links:
             self.cluster.wire(*link).open()
 
-    async def probe(self, links: Sequence[Link], timeout_s: float = PROBE_TIMEOUT_S) -> list[Crossing]:
+    async def probe(self, links: Sequence[Link], timeout_s: float = PROBE_TIMEOUT_S) -> list[ProbeResult]:
         """Probe these links concurrently. Returns the results in their order."""
-        return await asyncio.gather(*(self.cluster.try_link(*link, timeout_s) for link in links))
+        return await asyncio.gather(*(self.cluster.probe_link(*link, timeout_s) for link in links))
 
 
 class Partition(_LinkFault[Cluster]):
@@ -190,6 +190,7 @@ class Loss(_LinkFault[WithLossyLinks]):
     """Some packets are dropped, and TCP must retransmit them."""
 
     name = "loss"
+    predicate = "loses packets"
     needs = Capability.PACKET_FILTER
     parameters = ("drop_share",)
     may_hit_all = True
@@ -252,7 +253,7 @@ class HalfOpen(_LinkFault[WithFrames]):
         return Effect(vanished > 0, f"{self._halved} connections half open, {vanished} bytes sent and lost")
 
 
-def _describe(links: Sequence[Link], probes: Sequence[Crossing]) -> str:
+def _describe(links: Sequence[Link], probes: Sequence[ProbeResult]) -> str:
     return ", ".join(f"{source}>{target} {probe}" for (source, target), probe in zip(links, probes, strict=True))
 
 

@@ -135,6 +135,7 @@ class MemoryLimit(Nemesis[WithMemory]):
     """A node gets hardly more memory than it uses: the kernel reclaims its caches, and then kills it (OOM)."""
 
     name = "memory_limit"
+    predicate = "runs short of memory"
     needs = Capability.MEMORY
     parameters = ("free_bytes",)
 

@@ -6,7 +6,6 @@ import signal
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -35,16 +34,6 @@ TLC_S: Final = 600
 STOP_S: Final = 10.0
 
 
-@dataclass(frozen=True)
-class Checked:
-    """A verdict, with the checker's exit code, its output, and how long it took."""
-
-    verdict: Verdict
-    exit_code: int
-    text: str
-    seconds: float
-
-
 async def check(checkers: Sequence[Checker], run_paths: RunPaths) -> Verdict:
     """The verdict of these checkers and of the run's own report. It is written with its reports."""
     start_s, report = time.monotonic(), read_report(run_paths)
@@ -58,11 +47,6 @@ async def check(checkers: Sequence[Checker], run_paths: RunPaths) -> Verdict:
     verdict = replace(verdict, run=str(run_paths.root), stages=stages)
     write_reports(verdict, run_paths.root)
     return verdict
-
-
-async def checker_verify(run_paths: RunPaths) -> Verdict:
-    """The checker of a run whose report names its manifest."""
-    return (await verify(run_paths)).verdict
 
 
 def plugin_checkers(system: System, generator: Generator, scenario: Scenario) -> list[Checker]:
@@ -99,7 +83,7 @@ async def _check_events(system: System, run_paths: RunPaths) -> Verdict:
             (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
         with view.run.open("xb") as described:
             described.write(msgspec.json.encode({"id": run_paths.root.name, "manifest": manifest, "traces_only": True}))
-        return (await verify(view, "--manifest", manifest)).verdict
+        return await verify(view, "--manifest", manifest)
     except HarnessError as error:
         return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])
 
@@ -116,9 +100,8 @@ def _extract_events(system: System, node: Node) -> None:
             trace.writelines(lines)
 
 
-async def verify(run_paths: RunPaths, *options: str) -> Checked:
-    """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
-    start_s = time.monotonic()
+async def verify(run_paths: RunPaths, *options: str) -> Verdict:
+    """Run `checker verify`. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
     file = run_paths.verdict
     file.unlink(missing_ok=True)
     process = await asyncio.create_subprocess_exec(
@@ -148,13 +131,10 @@ async def verify(run_paths: RunPaths, *options: str) -> Checked:
             except TimeoutError:
                 process.kill()
                 await process.wait()
-    text = output.decode("utf-8", "replace")
-    exit_code = process.returncode if process.returncode is not None else UNCHECKED
     try:
-        verdict = read_verdict(file)
+        return read_verdict(file)
     except CannotCheck as error:
-        text += errors.decode("utf-8", "replace")
+        text = (output + errors).decode("utf-8", "replace")
         raise HarnessError(
             f"the checker left no verdict on {run_paths.root} ({error}); it said:\n{text.strip()}"
         ) from None
-    return Checked(verdict, exit_code, text, time.monotonic() - start_s)

@@ -1,8 +1,4 @@
-"""The report of a run (run.json), and whether the run is adequate as evidence. Pure.
-
-If a fault had no effect, or was injected while clients were idle, a broken system could pass. Such a run is not
-adequate, and the checker does not accept it.
-"""
+"""The report of a run (run.json), whether the run is adequate as evidence, and its summary for the terminal."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,7 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
-from checker.history import Fault
+from checker.history import Fault, History
+from checker.operations import describe_outcomes
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 
@@ -18,6 +15,8 @@ OPERATIONS_MIN: Final = 50
 OVERLAPPING_MIN: Final = 50
 """The least number of operations during a fault. Where thousands of small runs count together, one is enough."""
 SCHEMA: Final = 1
+WIDTH: Final = 11
+PROBLEMS_SHOWN: Final = 5
 
 
 class RunReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,7 +25,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
     the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
     client's last operation. `unchecked` is what the final checks had to leave out. `manifest` is the one by which
-    the checker judges the run; for `final_readers` and `archive`, see its `RunFile`. `crashes` are the nodes
+    the checker checks the run; for `final_readers` and `archive`, see its `RunFile`. `crashes` are the nodes
     that ended by themselves, which is a problem only if the system `exits_cleanly`.
     """
 
@@ -70,8 +69,8 @@ def read_report(run_paths: RunPaths) -> RunReport:
 
 
 @dataclass(frozen=True)
-class Evidence:
-    """The facts by which a run's adequacy is judged. The minimums are lower for listed operations."""
+class RunEvidence:
+    """The facts by which a run's adequacy is checked. The minimums are lower for listed operations."""
 
     injections: tuple[Fault, ...]
     outcomes: Mapping[str, int]
@@ -80,7 +79,7 @@ class Evidence:
     overlapping_min: int = OVERLAPPING_MIN
 
 
-def reasons_against(evidence: Evidence) -> list[str]:
+def reasons_against(evidence: RunEvidence) -> list[str]:
     """Why this run is not adequate, one line per reason; empty if it is."""
     reasons = []
     for injection in evidence.injections:
@@ -105,3 +104,50 @@ def read_faults(run_paths: RunPaths) -> list[Fault]:
     """The faults in a history that the runner has written, without the cost of decoding its operations."""
     lines = run_paths.history.read_bytes().splitlines()
     return [msgspec.json.decode(line, type=Fault) for line in lines if line.startswith(b'{"type":"fault"')]
+
+
+def describe_run(report: RunReport) -> list[str]:
+    """The scenario and the cluster."""
+    copies = "; {factor} replicas, {min_write_replicas} must have a write" if report.replication else ""
+    lines = [
+        summary_line("scenario", f"{report.scenario}, seed {report.seed}: {report.says}"),
+        summary_line("nodes", " ".join(report.nodes) + copies.format_map(report.replication)),
+    ]
+    if report.archive is not None:
+        modes = " and ".join(sorted({mode.replace("_", "-") for mode in report.archive["modes"].values()} - {"none"}))
+        lines.append(
+            summary_line("archive", f"{modes} to {'a simulated S3' if report.backend == 'sim' else 'S3 (moto)'}")
+        )
+    if "links" in report.versions:
+        lines.append(summary_line("links", report.versions["links"]))
+    if report.mutants:
+        lines.append(summary_line("mutants", f"{', '.join(report.mutants)}: broken on purpose"))
+    return lines
+
+
+def describe_record(report: RunReport, history: History) -> list[str]:
+    """What happened, for a run that is not checked."""
+    outcomes = describe_outcomes(history.operations)
+    return [
+        summary_line("operations", f"{len(history.operations):,} in {report.duration_s:g} s: {outcomes}"),
+        *(summary_line("fault", f"{fault}: {fault.detail}") for fault in history.faults),
+        *(summary_line("problem", problem) for problem in report.problems[:PROBLEMS_SHOWN]),
+        *(summary_line("inadequate", reason) for reason in report.inadequate),
+    ]
+
+
+def describe_times(stages: Mapping[str, float], run_paths: RunPaths) -> list[str]:
+    """How long each stage took, and where to find the report."""
+    times = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in stages.items())
+    where = (
+        summary_line("report", str(run_paths.html))
+        if run_paths.html.exists()
+        else summary_line("run", str(run_paths.root))
+    )
+    return [summary_line("time", f"{times}; {sum(stages.values()):.1f} s in all"), where]
+
+
+def summary_line(title: str, text: str) -> str:
+    """A titled line of a summary; the text may have several lines."""
+    indented = text.replace("\n", "\n" + " " * WIDTH)
+    return f"{title:{WIDTH}}{indented}"

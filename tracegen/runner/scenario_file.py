@@ -6,13 +6,28 @@ from dataclasses import asdict, is_dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
+from checker.resources import package_directory
 from tracegen.core.errors import ScenarioError, redacted
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import DURATION_S_MAX, Rotation, Scenario
 from tracegen.faults.registry import PRESETS, fault_table, read_fault
 
+SCENARIOS: Final = package_directory("tracegen") / "scenarios"
 ROTATION_MAX: Final = 100
 S = TypeVar("S", bound=Scenario)
+
+
+def scenario_path(name_or_path: str) -> Path:
+    """The file with this path, or of the scenario with this name. Raises ScenarioError if there is none."""
+    path = Path(name_or_path)
+    if path.suffix == ".toml":
+        if not path.is_file():
+            raise ScenarioError(f"{path}: no such file")
+        return path
+    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
+    if name_or_path not in files:
+        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(sorted(files))}")
+    return files[name_or_path]
 
 
 def read_toml(path: Path) -> dict[str, object]:

@@ -26,7 +26,7 @@ from tracegen.core.workload import RunContext, Workload
 from tracegen.faults.inject import PluginFault, inject
 from tracegen.faults.schedule import PlannedFault, draw_spec, plan, targets
 from tracegen.faults.timetable import ElasticTimetable, Timetable
-from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, reasons_against
+from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, RunEvidence, reasons_against
 
 ATTEMPTS: Final = 4
 """How often a rotation tries a kind of fault before it gives up on seeing its effect."""
@@ -141,7 +141,7 @@ class PlannedSchedule(Schedule):
 
     def inadequacies(self) -> list[str]:
         recorder, is_scripted = self._context.recorder, self._scenario.is_scripted
-        evidence = Evidence(
+        evidence = RunEvidence(
             injections=tuple(self._context.faults),
             outcomes=recorder.outcomes,
             writes_acknowledged=recorder.writes_acknowledged,

@@ -56,7 +56,7 @@ class SearchTally:
     def compare_with_tlc(self, result: RunResult) -> bool:
         """Have TLC check a kept run. Returns whether it agrees with the simulator's own checks."""
         try:
-            verdict = asyncio.run(verify(RunPaths(Path(result.kept)))).verdict
+            verdict = asyncio.run(verify(RunPaths(Path(result.kept))))
         except HarnessError as error:
             self.unchecked.append(f"{result.case}: {error}")
             return False

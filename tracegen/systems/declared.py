@@ -1,4 +1,4 @@
-"""A plug-in in TOML. Its keys are the attributes and methods of `plugin.System`, with templates for code."""
+"""A plug-in in TOML. Its keys are the attributes and methods of `System`, with templates for code."""
 
 import re
 import signal
@@ -16,15 +16,15 @@ import msgspec
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.system import Call, Client, Node, System
-from tracegen.systems.templates import Request, Variables, render
+from tracegen.systems.templates import RequestTemplate, Variables, render
 
 
 class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Requests about the leader, or else a random node. `evidence` is repeated until its result is true."""
 
-    inject: Request
-    evidence: Request
-    repair: Request | None = None
+    inject: RequestTemplate
+    evidence: RequestTemplate
+    repair: RequestTemplate | None = None
 
 
 class EventPattern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -66,11 +66,11 @@ class Declaration(Attributes, frozen=True):
     stop_signal: Literal["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP"] = "SIGTERM"
     environment: dict[str, str] = {}
     files: dict[str, str] = {}
-    ready: Request | None = None
-    set_up: tuple[Request, ...] = ()
-    operations: dict[str, Request] = {}
-    leader: Request | None = None
-    wall_clock_s: Request | None = None
+    ready: RequestTemplate | None = None
+    set_up: tuple[RequestTemplate, ...] = ()
+    operations: dict[str, RequestTemplate] = {}
+    leader: RequestTemplate | None = None
+    wall_clock_s: RequestTemplate | None = None
     events: tuple[EventPattern, ...] = ()
     own_faults: dict[str, OwnFault] = {}
 
@@ -139,8 +139,8 @@ class DeclaredSystem(System):
     def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
         return {name: partial(self._inject, fault) for name, fault in self.declared.own_faults.items()}
 
-    def send(self, request: Request, node: Node, **more: object) -> Any:
-        """See `Request.send`. `more` are further variables for its templates."""
+    def send(self, request: RequestTemplate, node: Node, **more: object) -> Any:
+        """See `RequestTemplate.send`. `more` are further variables for its templates."""
         return request.send(node.address, {**self._variables(node), **more})
 
     def _inject(self, fault: OwnFault, control: Control) -> str:

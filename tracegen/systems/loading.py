@@ -16,8 +16,7 @@ from tracegen.core.calling import describe
 from tracegen.core.errors import HarnessError, ScenarioError
 from tracegen.core.scenario import ClientLoad, Rotation, Scenario
 from tracegen.core.system import System
-from tracegen.runner.scenario_file import parse_scenario, read_toml
-from tracegen.systems.amberio.scenario import scenario_path
+from tracegen.runner.scenario_file import parse_scenario, read_toml, scenario_path
 from tracegen.systems.declared import DeclaredSystem
 
 ENTRY_POINTS: Final = "amberio.systems"

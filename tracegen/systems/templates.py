@@ -35,7 +35,7 @@ class UnexpectedResponse(Exception):
     """An answer is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
 
 
-class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Either `http`, as "METHOD /path" or "METHOD URL", or `run`, a command. `body` is also a command's input.
 
     `ok`, `refused` and `result` are expressions over `status` (or the exit code), `text`, `json`, `headers`, `stderr`.

@@ -124,14 +124,14 @@ class BackingStore:
 
     def rename(self, old: Path, new: Path) -> None:
         with self._lock:
-            replaced = self._put_aside(new) if new.exists() and not new.is_dir() else None
+            replaced = self._preserve(new) if new.exists() and not new.is_dir() else None
             old.rename(new)
             self._changes.append(_Renamed(old, new, replaced))
 
     def unlink(self, path: Path) -> None:
         with self._lock:
             os.lstat(path)  # raises the error that unlink would
-            self._changes.append(_Removed(path, self._put_aside(path)))
+            self._changes.append(_Removed(path, self._preserve(path)))
 
     def rmdir(self, path: Path) -> None:
         """A removed directory does not come back: it was empty, so nothing is lost."""
@@ -210,7 +210,7 @@ class BackingStore:
             self._before[about.st_ino] = _Before(about.st_size)
         return self._before[about.st_ino]
 
-    def _put_aside(self, path: Path) -> Path:
+    def _preserve(self, path: Path) -> Path:
         self._kept += 1
         kept = self._aside / str(self._kept)
         path.rename(kept)

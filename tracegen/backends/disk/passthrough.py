@@ -1,4 +1,4 @@
-"""Mounts a platter: `python -m tracegen.backends.disk.passthrough DIRECTORY MOUNTPOINT SECONDS`, one process per disk.
+"""Mounts a disk: `python -m tracegen.backends.disk.passthrough DIRECTORY MOUNTPOINT SECONDS`, one process per disk.
 
 The command `cut` on its input discards all unsynced data, and is answered with the number of lost changes; no process
 may have files open then. `spoil PATTERN` makes the newest file that matches unreadable, and is answered with 1, or 0 if
@@ -51,7 +51,7 @@ class Below(Protocol):
 
 
 class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
-    """Forwards FUSE operations to a platter."""
+    """Forwards FUSE operations to a backing store."""
 
     use_ns = True
 

@@ -107,4 +107,4 @@ class PoweredDisk(MountedDisk):
 
 def powered_disk(run_paths: RunPaths, node: str) -> PoweredDisk:
     """The disk of a run's node, mounted at its usual path."""
-    return PoweredDisk(run_paths.platters / node, run_paths.disks / node, run_paths.log(f"{node}-disk"))
+    return PoweredDisk(run_paths.backing_stores / node, run_paths.disks / node, run_paths.log(f"{node}-disk"))

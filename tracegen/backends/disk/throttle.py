@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 class Throttle(ctypes.Structure):
-    """A `FillableDisk` and `SlowableDisk` of `nemesis.powers`. The harness sets limits; the disk counts effects."""
+    """A `FillableDisk` and `SlowableDisk` of `faults.disk`. The harness sets limits; the disk counts effects."""
 
     _fields_ = (
         ("delay_s", ctypes.c_double),
@@ -30,7 +30,7 @@ class Throttle(ctypes.Structure):
         return int(self.refusals)
 
     def before_write(self, size_bytes: int) -> None:
-        """Raises ENOSPC if there is no room. Overwriting needs room, too, as on a copy-on-write file system."""
+        """Raises ENOSPC if it is full. Overwriting needs space, too, as on a copy-on-write file system."""
         if self.is_limited:
             if size_bytes > self.free_bytes:
                 self.refusals += 1

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from tracegen.backends.cluster import RealCluster
 from tracegen.backends.docker.container import NodeContainer, to_completion
-from tracegen.backends.docker.engine import Mark, connect, left_by, remove, understood
+from tracegen.backends.docker.engine import RunLabel, connect, engine_errors, left_by, remove
 from tracegen.backends.docker.machine import AGENT, AGENT_PORT, FilteredWire, Machine, PacketFilter, VolumeDisk
 from tracegen.backends.docker.network import make_network
 from tracegen.backends.docker.reaper import Reaper
-from tracegen.core.cluster import Crossing, Wire
+from tracegen.core.cluster import ProbeResult, Wire
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability
 from tracegen.core.system import Address, Node
@@ -38,14 +38,14 @@ class DockerCluster(RealCluster):
         if self.system.image is None:
             raise HarnessError(f"{self.system.name} has no `image`; use --backend process")
         self._image = self.system.image
-        self._mark = Mark()
+        self._label = RunLabel()
         self._limit_hits_before: dict[str, int] = {}
         self._client = await asyncio.to_thread(connect)
         self._cleanup.callback(self._client.close)
         self._versions = await asyncio.to_thread(self._pull)
-        self._cleanup.push_async_callback(asyncio.to_thread, Reaper(self._mark.run).let_go)
+        self._cleanup.push_async_callback(asyncio.to_thread, Reaper(self._label.run).let_go)
         self._cleanup.push_async_callback(asyncio.to_thread, self._remove)
-        self._subnet = await to_completion(lambda: make_network(self._client, self._mark))
+        self._subnet = await to_completion(lambda: make_network(self._client, self._label))
         self.gateway = self._subnet.gateway
         self._hosts = {name: self._subnet.node(number) for number, name in enumerate(self.members)}
         ports = {name: self.system.fixed_ports.get(name, at) for at, name in enumerate(self.system.ports, FIRST_PORT)}
@@ -124,14 +124,14 @@ class DockerCluster(RealCluster):
         config["log_config"] = {"type": "json-file"}
         if allowed is not None:
             config |= {"cap_drop": ["ALL"], "cap_add": list(allowed), "security_opt": ["no-new-privileges"]}
-        with understood():
+        with engine_errors():
             if network != host:
                 endpoint = api.create_endpoint_config(ipv4_address=host)
                 settings |= {"hostname": name, "networking_config": {"EndpointsConfig": {network: endpoint}}}
             created = api.create_container(
                 image,
-                name=self._mark.name(name),
-                labels=self._mark.labels,
+                name=self._label.name(name),
+                labels=self._label.labels,
                 healthcheck={"test": ["NONE"]},  # the harness checks more often
                 host_config=api.create_host_config(**config),
                 **settings,
@@ -145,7 +145,7 @@ class DockerCluster(RealCluster):
         from docker.errors import ImageNotFound
 
         try:
-            with understood():
+            with engine_errors():
                 try:
                     image = self._client.images.get(self._image)
                 except ImageNotFound:
@@ -155,8 +155,8 @@ class DockerCluster(RealCluster):
             raise HarnessError(f"the image {self._image!r} is missing, and cannot be pulled: {error}") from None
 
     def _remove(self) -> None:
-        remove(self._client, self._mark.run)
-        if left := left_by(self._client, self._mark.run).containers:
+        remove(self._client, self._label.run)
+        if left := left_by(self._client, self._label.run).containers:
             raise HarnessError(f"containers are left at the engine: {', '.join(left)}")
 
 
@@ -190,11 +190,11 @@ class MachineCluster(DockerCluster):
     def wire(self, source: str, target: str) -> Wire:
         return super().wire(source, target) if self._is_proxied else FilteredWire(source, target, self._packets)
 
-    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
         if self._is_proxied:
-            return await super().try_link(source, target, timeout_s)
+            return await super().probe_link(source, target, timeout_s)
         address = self.system.cluster[target].address
-        return Crossing(*await self._machines[source].ask("probe", *address, self.system.probe_path, timeout_s))
+        return ProbeResult(*await self._machines[source].ask("probe", *address, self.system.probe_path, timeout_s))
 
     def lose(self, source: str, target: str, share: float) -> None:
         if self._is_proxied:
@@ -220,15 +220,15 @@ class MachineCluster(DockerCluster):
         return self._machines[node.name].network_mode
 
     def _disk_of(self, node: Node) -> str:
-        return self._mark.name(f"{node.name}-disk") if Capability.FILLABLE_DISK in self._needs else str(node.data)
+        return self._label.name(f"{node.name}-disk") if Capability.FILLABLE_DISK in self._needs else str(node.data)
 
     def _launch_machine(self, node: Node) -> "Container":
         binds = [f"{AGENT}:{AGENT}:ro"]
         if Capability.FILLABLE_DISK in self._needs:
             mount = "size={},uid={},gid={},mode=0700".format(VOLUME_BYTES, *self._user)
             options = {"type": "tmpfs", "device": "tmpfs", "o": mount}
-            with understood():
-                self._client.api.create_volume(self._disk_of(node), "local", options, self._mark.labels)
+            with engine_errors():
+                self._client.api.create_volume(self._disk_of(node), "local", options, self._label.labels)
             binds.append(f"{self._disk_of(node)}:{node.data}")
         return self._launch(
             f"{node.name}-machine",

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
-from tracegen.backends.docker.engine import understood
+from tracegen.backends.docker.engine import engine_errors
 from tracegen.core.cluster import NodeState
 from tracegen.core.errors import HarnessError
 
@@ -45,35 +45,35 @@ class NodeContainer:
         container = self._current
         code = await asyncio.to_thread(self._end, number, timeout_s)
         self._container = None
-        with understood():
+        with engine_errors():
             await asyncio.to_thread(container.remove, force=True, v=True)
         return code
 
     def pause(self) -> None:
-        with understood():
+        with engine_errors():
             self._current.pause()
 
     def resume(self) -> None:
-        with understood():
+        with engine_errors():
             self._current.unpause()
 
     def state(self) -> NodeState:
         if self._container is None:
             return "gone"
-        with understood():
+        with engine_errors():
             self._container.reload()
         states: dict[str, NodeState] = {"running": "running", "paused": "paused"}
         return states.get(self._container.status, "gone")
 
     def exit_code(self) -> int:
-        with understood(), self._log.open("ab") as log:
+        with engine_errors(), self._log.open("ab") as log:
             self._logged_bytes += log.write(self._current.logs()[self._logged_bytes :])
         code = int(self._current.attrs["State"]["ExitCode"])
         return _KILLED_BY - code if code > _KILLED_BY else code
 
     def memory(self) -> tuple[int, int]:
         """The size of its working set in bytes, and how often it has hit its memory limit so far."""
-        with understood():
+        with engine_errors():
             memory = cast(dict[str, Any], self._current.stats(stream=False, one_shot=True))["memory_stats"]
         pages = memory.get("stats", {})
         # cgroups 1 and 2 use different names
@@ -81,12 +81,12 @@ class NodeContainer:
         return int(own), int(memory.get("failcnt", 0))
 
     def limit_memory(self, limit_bytes: int) -> None:
-        with understood():
+        with engine_errors():
             self._current.update(mem_limit=limit_bytes, memswap_limit=-1)
 
     def was_out_of_memory(self) -> bool:
         """Did the kernel kill it for lack of memory?"""
-        with understood():
+        with engine_errors():
             self._current.reload()
         return bool(self._current.attrs["State"]["OOMKilled"])
 
@@ -98,7 +98,7 @@ class NodeContainer:
 
     def _end(self, number: signal.Signals, timeout_s: float) -> int:
         for each in (number, signal.SIGKILL):
-            with suppress(HarnessError), understood():  # it is gone already, or ignores the signal
+            with suppress(HarnessError), engine_errors():  # it is gone already, or ignores the signal
                 self._current.kill(each.name)
                 self._current.wait(timeout=timeout_s)
             if self.state() == "gone":

@@ -27,11 +27,11 @@ INSTEAD: Final = "or use --backend process"
 
 
 @dataclass(frozen=True)
-class Mark:
+class RunLabel:
     """The labels and name prefix of everything that one run creates. `harness` identifies this process."""
 
     run: str = field(default_factory=lambda: secrets.token_hex(4))
-    harness: str = field(default_factory=lambda: _sign_of_life(os.getpid()))
+    harness: str = field(default_factory=lambda: _process_identity(os.getpid()))
 
     @property
     def labels(self) -> dict[str, str]:
@@ -45,14 +45,14 @@ def connect() -> "DockerClient":
     """Connect to the engine that the environment names. Raises HarnessError if it cannot be used."""
     import docker  # late: slow to import
 
-    with understood():
+    with engine_errors():
         client = docker.from_env(timeout=RESPONSE_S)
         client.ping()
         return client
 
 
 @contextmanager
-def understood() -> Iterator[None]:
+def engine_errors() -> Iterator[None]:
     """Turns errors of the Docker SDK into a HarnessError of one line."""
     import docker.errors
     import requests
@@ -92,7 +92,7 @@ def left_by(client: "DockerClient", run: str | None = None, harness: str | None 
     """What is left of this run, of this harness's runs, or of all runs."""
     label = RUN if run is None else f"{RUN}={run}"
     wanted = {"label": label if harness is None else f"{HARNESS}={harness}"}
-    with understood():
+    with engine_errors():
         return Left(
             tuple(str(one["Names"][0]).lstrip("/") for one in client.api.containers(all=True, filters=wanted)),
             tuple(str(one["Name"]) for one in client.api.networks(filters=wanted)),
@@ -111,7 +111,7 @@ def remove(client: "DockerClient", run: str) -> None:
         *(partial(client.api.remove_volume, each, force=True) for each in found.volumes),
     ]
     refusals: list[APIError] = []
-    with understood():
+    with engine_errors():
         for removal in removals:
             try:
                 removal()
@@ -126,7 +126,7 @@ def remove(client: "DockerClient", run: str) -> None:
 def runs_there(client: "DockerClient") -> dict[str, bool]:
     """The runs that have something at the engine, and whether the harness of each is alive."""
     wanted = {"label": RUN}
-    with understood():
+    with engine_errors():
         found = [
             *client.api.containers(all=True, filters=wanted),
             *client.api.networks(filters=wanted),
@@ -136,7 +136,7 @@ def runs_there(client: "DockerClient") -> dict[str, bool]:
     return {one[RUN]: _is_alive(one.get(HARNESS, "")) for one in labels}
 
 
-def _sign_of_life(pid: int) -> str:
+def _process_identity(pid: int) -> str:
     """Identifies a process by its pid and start time, so that a reused pid is not mistaken for it."""
     try:
         started = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
@@ -147,4 +147,4 @@ def _sign_of_life(pid: int) -> str:
 
 def _is_alive(sign: str) -> bool:
     pid = sign.partition(":")[0]
-    return pid.isdigit() and _sign_of_life(int(pid)) == sign
+    return pid.isdigit() and _process_identity(int(pid)) == sign

@@ -27,7 +27,7 @@ from checker.progress import Notify, Progress
 from checker.resources import package_directory
 from checker.terminal import echo
 from tracegen.backends.docker import requirements
-from tracegen.backends.docker.engine import connect, understood
+from tracegen.backends.docker.engine import connect, engine_errors
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ def images(client: "DockerClient", notify: Notify) -> Images:
         node = _node(client, notify)
         files = {"Dockerfile": FILES / "Rig.Dockerfile"}
         rig = _built(client, _Recipe("rig", node, files, requirements.of_rig(), requirements.of_node()), notify)
-    with understood():
+    with engine_errors():
         return Images(node, rig, str(client.images.get(node).id))
 
 
@@ -106,7 +106,7 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
         context.seek(0)
         # Debian's packages need the network if the base lacks them; nothing else does
         network = "none" if recipe.name == "node" or _is_from_debian(client) else None
-        with understood():
+        with engine_errors():
             for line in client.api.build(
                 fileobj=context, custom_context=True, tag=tag, buildargs={"BASE_IMAGE": recipe.base},
                 network_mode=network, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
@@ -145,7 +145,7 @@ def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
 
 def _digest(client: "DockerClient", recipe: _Recipe) -> str:
     """A digest of everything that goes into an image; the base counts by its id."""
-    with understood():
+    with engine_errors():
         digest = hashlib.sha256(f"{client.images.get(recipe.base).id}\0{recipe.pins}".encode())
     for name, file in recipe.files.items():
         digest.update(name.encode() + b"\0" + file.read_bytes())
@@ -176,7 +176,7 @@ def _base(client: "DockerClient", notify: Notify) -> str:
     name = wanted or SLIM
     notify(f"pulling {name}")
     try:
-        with understood():
+        with engine_errors():
             client.images.pull(name)
             return name
     except HarnessError as error:
@@ -206,7 +206,7 @@ class _Target:
 def _target(client: "DockerClient", image: str) -> _Target:
     """The image's Python version and platform."""
     ask = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
-    with understood():
+    with engine_errors():
         version = client.containers.run(image, ask[1:], entrypoint=ask[0], remove=True, network_mode="none")
         machine = str(client.images.get(image).attrs["Architecture"])
     return _Target(version.decode().strip(), _PLATFORMS.get(machine, machine))
@@ -215,7 +215,7 @@ def _target(client: "DockerClient", image: str) -> _Target:
 def _is_there(client: "DockerClient", name: str) -> bool:
     from docker.errors import ImageNotFound
 
-    with understood():
+    with engine_errors():
         try:
             client.images.get(name)
         except ImageNotFound:
@@ -228,7 +228,7 @@ def main() -> int:
     tag = sys.argv[1] if len(sys.argv) > 1 else "amberio"
     try:
         client = connect()
-        with Progress() as progress, understood():
+        with Progress() as progress, engine_errors():
             image = client.images.get(_node(client, progress.notify))
             image.tag(tag)
     except HarnessError as error:

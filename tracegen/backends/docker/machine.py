@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from checker.resources import package_directory
-from tracegen.backends.docker.engine import understood
+from tracegen.backends.docker.engine import engine_errors
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Machine:
                 return
             except OSError as error:
                 if clock() > end_s:
-                    with understood():
+                    with engine_errors():
                         output = self._container.logs(tail=5).decode("utf-8", "replace").strip()
                     raise HarnessError(
                         f"{self.node}'s machine is unreachable at {self.host} ({error}): the harness must run "
@@ -93,8 +93,8 @@ class Machine:
             self._socket.close()
             self._socket = None
 
-    def _result(self, command: str, answer: bytes) -> Any:
-        reply = json.loads(answer or b'{"error": "it hung up"}')
+    def _result(self, command: str, response: bytes) -> Any:
+        reply = json.loads(response or b'{"error": "it hung up"}')
         if "error" in reply:
             raise HarnessError(f"the machine of {self.node} cannot {command}: {reply['error']}")
         return reply["result"]
@@ -152,7 +152,7 @@ class PacketFilter:
 
 
 class FilteredWire:
-    """See `face.Wire`."""
+    """See `Wire`."""
 
     def __init__(self, source: str, target: str, packets: PacketFilter) -> None:
         self._link = (source, target)
@@ -184,7 +184,7 @@ class FilteredWire:
 
 
 class VolumeDisk:
-    """See `nemesis.powers.FillableDisk`: a volume in memory, which the harness fills with a file."""
+    """See `FillableDisk`: a volume in memory, which the harness fills with a file."""
 
     def __init__(self, machine: Machine, path: str) -> None:
         self._path = path

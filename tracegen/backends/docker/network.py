@@ -5,7 +5,7 @@ import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from tracegen.backends.docker.engine import Mark, understood
+from tracegen.backends.docker.engine import RunLabel, engine_errors
 from tracegen.core.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ FIRST_NODE: Final = 11
 
 
 @dataclass(frozen=True)
-class Network:
+class Subnet:
     """`gateway` is the harness's own address in it."""
 
     name: str
@@ -37,7 +37,7 @@ class Network:
         return str(self.subnet[FIRST_NODE + number])
 
 
-def make_network(client: "DockerClient", mark: Mark) -> Network:
+def make_network(client: "DockerClient", mark: RunLabel) -> Subnet:
     """Create a network on a free subnet. Raises HarnessError if there is none."""
     from docker.errors import APIError
     from docker.types import IPAMConfig, IPAMPool
@@ -48,7 +48,7 @@ def make_network(client: "DockerClient", mark: Mark) -> Network:
     for subnet in subnets:
         assert isinstance(subnet, ipaddress.IPv4Network)
         pool = IPAMPool(subnet=str(subnet), gateway=str(subnet[1]))
-        with understood():
+        with engine_errors():
             try:
                 client.api.create_network(
                     name, driver="bridge", internal=True, labels=mark.labels, ipam=IPAMConfig(pool_configs=[pool])
@@ -58,5 +58,5 @@ def make_network(client: "DockerClient", mark: Mark) -> Network:
                     raise
                 refused = str(error.explanation)
                 continue
-        return Network(name, subnet)
+        return Subnet(name, subnet)
     raise HarnessError(f"there is no free network in {POOL} ({refused}); remove what runs left there: tracegen clean")

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.backends.docker.engine import Mark, connect, left_by, remove, runs_there
+from tracegen.backends.docker.engine import RunLabel, connect, left_by, remove, runs_there
 from tracegen.backends.docker.network import make_network
 from tracegen.backends.tests.engine import need_engine
 from tracegen.cli.main import app
@@ -29,10 +29,10 @@ def test_no_engine_is_one_line_that_says_what_to_do(monkeypatch: pytest.MonkeyPa
     assert len(text.splitlines()) == 1
 
 
-def leave_something(harness: str) -> Mark:
+def leave_something(harness: str) -> RunLabel:
     """Leave a network, a volume and a container, as a run of this harness would."""
     images = need_engine()
-    mark = Mark(harness=harness)
+    mark = RunLabel(harness=harness)
     client = connect()
     make_network(client, mark)
     client.api.create_volume(mark.name("disk"), labels=mark.labels)
@@ -41,7 +41,7 @@ def leave_something(harness: str) -> Mark:
 
 
 def test_clean_removes_what_dead_harnesses_left_and_nothing_of_living_ones() -> None:
-    dead, alive = leave_something(DEAD), leave_something(Mark().harness)
+    dead, alive = leave_something(DEAD), leave_something(RunLabel().harness)
     client = connect()
     try:
         assert runs_there(client).items() >= {(dead.run, False), (alive.run, True)}

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backends.docker.engine import Mark, connect, left_by
+from tracegen.backends.docker.engine import RunLabel, connect, left_by
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
@@ -69,16 +69,16 @@ def test_nothing_stays_of_many_runs(tmp_path: Path) -> None:
         run_paths = RunPaths(tmp_path / str(number))
         began_s = time.monotonic()
         report = asyncio.run(execute_on("docker", scenario(number), number, run_paths))
-        checked = asyncio.run(verify(run_paths))
+        verdict = asyncio.run(verify(run_paths))
         seconds.append(time.monotonic() - began_s)
         first_operations.append(report.load_from_us / 1e6)
         assert report.problems == [], report
-        assert checked.verdict.status == ("accepted" if report.adequate else "unchecked"), checked.text
+        assert verdict.status == ("accepted" if report.adequate else "unchecked"), (verdict.reasons, verdict.anomalies)
     first_operations.sort()
     print(
         f"\n{RUNS} runs with a verdict: {3600 * RUNS / sum(seconds):.0f} an hour; until the first operation "
         f"{first_operations[RUNS // 2]:.1f} s in the median, {first_operations[-1]:.1f} s at most"
     )
-    assert left_by(connect(), harness=Mark().harness).count == 0
+    assert left_by(connect(), harness=RunLabel().harness).count == 0
     assert mounts(tmp_path) == []
     assert children() == before

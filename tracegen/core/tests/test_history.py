@@ -10,8 +10,7 @@ from hypothesis import strategies as st
 
 from checker.history.amberio.operations import ObjectOperation, read_operations
 from tracegen.core.history import Recorder, RunClock
-from tracegen.systems.amberio.workload.reads import ObjectRecorder
-from tracegen.systems.amberio.workload.window import RECENT_WRITES, Window
+from tracegen.systems.amberio.workload.recording import RECENT_WRITES, ObjectRecorder, Window
 
 
 @pytest.fixture
@@ -74,7 +73,7 @@ def test_a_write_id_is_never_sent_again_when_the_head_may_have_forgotten_it(step
         if step == "write" and not window.is_full("k"):
             bounds.append(window.begin("k"))
             started += 1
-            window.settle("k")
+            window.resolve("k")
         elif step == "replay" and bounds:
             at = draw.randrange(len(bounds))  # type: ignore[attr-defined]
             if window.may_send_again("k", bounds[at]):
@@ -91,7 +90,7 @@ def test_a_path_with_a_write_in_doubt_that_was_sent_twice_takes_only_so_many_mor
     count = 0
     while not window.is_full("k"):
         window.begin("k")
-        window.settle("k")
+        window.resolve("k")
         count += 1
         assert count < 100
     assert count < RECENT_WRITES

@@ -11,7 +11,7 @@ import pytest
 from checker.history import Fault
 from tracegen.backends.proxy import LoopbackWire
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.cluster import Cluster, Crossing, NodeState
+from tracegen.core.cluster import Cluster, NodeState, ProbeResult
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.inject import inject
@@ -44,8 +44,8 @@ class SlowCluster:
     def state(self, node: str) -> NodeState:
         return "gone" if node in self._gone else "running"
 
-    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
-        return Crossing("broken" if asyncio.get_running_loop().time() >= self._breaks_at_s else "answered", 1.0)
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
+        return ProbeResult("broken" if asyncio.get_running_loop().time() >= self._breaks_at_s else "answered", 1.0)
 
 
 def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_at_s: float = 0.0) -> list[Fault]:
@@ -54,7 +54,7 @@ def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_a
     )
     cluster = cast(Cluster, SlowCluster(breaks_at_s))
 
-    async def story() -> list[Fault]:
+    async def main() -> list[Fault]:
         timetable = ElasticTimetable(
             faults,
             operations=lambda: int(rate_per_s * loop.time()),
@@ -66,7 +66,7 @@ def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_a
         return [injection for injection, _ in await asyncio.gather(*runs)]
 
     with closing(SimLoop(1000.0)) as loop, closing(Recorder(root / "history", RunClock(loop.time))) as recorder:
-        return loop.run_until_complete(story())
+        return loop.run_until_complete(main())
 
 
 def test_a_fault_waits_until_a_restarted_node_is_connected_and_then_lasts_its_time(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from tracegen.backends.process import ProcessCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths, new_run
-from tracegen.runner.report import Evidence, RunReport, reasons_against
+from tracegen.runner.report import RunEvidence, RunReport, reasons_against
 from tracegen.runner.run import execute, suite_of
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape
 from tracegen.systems.amberio.tests.stub import stub_system
@@ -126,7 +126,7 @@ def test_an_object_that_nobody_can_read_any_more_is_a_problem_of_the_run(
 
 
 def test_a_run_has_a_history_only_when_all_else_is_written(tmp_path: Path) -> None:
-    """The checker judges no run without a history, so one that was cut off is never accepted."""
+    """The checker checks no run without a history, so one that was cut off is never accepted."""
     (tmp_path / "run.json").mkdir()
     with pytest.raises(IsADirectoryError):
         run_on_stubs(scenario_of(), tmp_path)
@@ -165,10 +165,10 @@ INJECTION = Fault(
     took_effect=True,
     overlapping=50,
 )
-EVIDENCE = Evidence((INJECTION,), {"ok": 500}, 100)
+EVIDENCE = RunEvidence((INJECTION,), {"ok": 500}, 100)
 
 
-def test_a_run_with_faults_that_bit_and_operations_and_traces_is_adequate() -> None:
+def test_a_run_with_faults_that_took_effect_and_operations_and_traces_is_adequate() -> None:
     assert reasons_against(EVIDENCE) == []
 
 

@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
-from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, OF_LINKS
+from tracegen.faults.process import NodeOutage
+from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, NEMESES, OF_LINKS
 from tracegen.search.shrink.attempts import Attempts
 from tracegen.search.shrink.ddmin import ddmin
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
@@ -266,7 +267,7 @@ def _plainer_faults(fault: FaultSpec) -> Iterator[FaultSpec]:
     plain = _plain_fault(fault)
     if plain != fault:
         yield plain
-    if fault.nemesis in ("power_cut", "restart", "disk_lost", "disk_restored", "corrupt_rows"):
+    if fault.nemesis != "kill" and issubclass(NEMESES[fault.nemesis], NodeOutage):
         yield replace(plain, nemesis="kill")
 
 

@@ -22,9 +22,8 @@ from tracegen.runner.report import read_faults, read_report
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import CONDITION_OF, RETRIES_MAX, Listed
 from tracegen.systems.amberio.scenario import AmberioScenario, LoadShape
-from tracegen.systems.amberio.workload.alive import CLIENTS
-from tracegen.systems.amberio.workload.existing import BEFORE
-from tracegen.systems.amberio.workload.first import FIRST
+from tracegen.systems.amberio.workload.final import FINAL_WRITERS
+from tracegen.systems.amberio.workload.prefill import BEFORE, FIRST
 
 FINAL_CLIENT: Final = "final-"
 T = TypeVar("T")
@@ -112,7 +111,7 @@ def _client(operation: ObjectOperation) -> str:
     """The client's name in the list; "" for operations that are omitted."""
     if operation.client in (FIRST, BEFORE):
         return ""  # every run has these writes before its load
-    if operation.client.startswith(CLIENTS):
+    if operation.client.startswith(FINAL_WRITERS):
         return operation.client.removeprefix(FINAL_CLIENT)
     return "" if operation.client.startswith(FINAL_CLIENT) else operation.client
 

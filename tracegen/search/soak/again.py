@@ -15,7 +15,7 @@ from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths, new_run
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
-from tracegen.runner.checking import check, checker_verify
+from tracegen.runner.checking import check, verify
 from tracegen.runner.report import read_report
 from tracegen.runner.run import run, suite_of
 from tracegen.systems.amberio.system import Amberio
@@ -62,7 +62,7 @@ async def judge_again(run_paths: RunPaths, system: System | None = None) -> Judg
     """Check a kept run with the current checker."""
     was = _verdict(run_paths)
     if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
-        verdict = await checker_verify(run_paths)
+        verdict = await verify(run_paths)
     else:
         system = system or system_of(run_paths)
         verdict = await check(suite_of(system, _scenario(system, run_paths)).checkers, run_paths)

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from checker.tests.support import verdict_with
+from checker.verdict import Verdict
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
-from tracegen.runner.checking import Checked
 from tracegen.search import tally
 from tracegen.search.seeds import SeedSearch, run_case
 from tracegen.systems.amberio import simulator
@@ -89,7 +89,7 @@ def test_a_run_on_which_the_checker_comes_to_no_verdict_is_not_accepted(
 ) -> None:
     outcome = replace(RunResult.of(["broken"] * is_found, by="trace"), kept=str(tmp_path / "1"))
 
-    async def endless(places: object) -> Checked:
+    async def endless(places: object) -> Verdict:
         raise HarnessError("the checker has no verdict after 900 s")
 
     monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
@@ -137,8 +137,8 @@ def test_tlc_and_the_checks_in_the_loop_must_agree(
 ) -> None:
     outcome = replace(RunResult.of(found, by="trace"), kept=str(tmp_path / "1"))
 
-    async def verify(places: object) -> Checked:
-        return Checked(verdict_with(status), 0, "", 0.1)
+    async def verify(places: object) -> Verdict:
+        return verdict_with(status)
 
     monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
     monkeypatch.setattr(tally, "verify", verify)

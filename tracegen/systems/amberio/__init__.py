@@ -7,6 +7,6 @@ simulator and what runs in it (`sim`, `features`, `targets`) import the server.
 from typing import Final
 
 MANIFEST_NAME: Final = "spec/register/manifest.toml"
-"""The manifest of its traces as run.json names it: relative, so that a run can be judged on another machine."""
+"""The manifest of its traces as run.json names it: relative, so that a run can be checked on another machine."""
 MEMBERSHIP_MANIFEST_NAME: Final = "spec/membership/manifest.toml"
 """The same for a run in which the membership changes."""

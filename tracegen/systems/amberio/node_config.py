@@ -23,7 +23,7 @@ NO_SECTIONS: Final[Mapping[str, object]] = {}
 
 
 @dataclass(frozen=True)
-class Site:
+class NodeSite:
     """A node's address as the others reach it, and the paths of its disks and traces as the node sees them."""
 
     node: str
@@ -44,8 +44,8 @@ def disks_below(directory: str, count: int) -> list[str]:
 
 
 def node_config(
-    own: Site,
-    sites: Sequence[Site],
+    own: NodeSite,
+    sites: Sequence[NodeSite],
     shape: ClusterShape,
     secret: str,
     *,

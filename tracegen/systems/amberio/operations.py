@@ -75,7 +75,7 @@ CONDITION_OF: Final = {
     "none_match": "etag_is_not",
     "generation": "generation_is",
 }
-"""The suffix after `_if_` in a kind, and its precondition (see `shapes.Condition`)."""
+"""The suffix after `_if_` in a kind, and its precondition (see `exchange.Condition`)."""
 REPLAYS: Final = ("put_replay", "put_replay_late")
 """A finished put that is sent again, while nodes certainly remember its write id, or when they may not."""
 UPLOADS: Final = tuple(kind for kind in KINDS if kind.startswith("multipart"))

@@ -20,12 +20,12 @@ IS_OUT: Final = (b"is not a member", b"leaving: ")
 """What a node says that has yet to be added, or is being removed."""
 
 
-def says_ready(answer: Response) -> bool:
+def reports_ready(response: Response) -> bool:
     """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?
 
     One that is catching up counts, too: it serves, and faults must be able to meet it then.
     """
-    return answer.status == 200 or any(reason in answer.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
+    return response.status == 200 or any(reason in response.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
 
 
 async def until_connected(cluster: Cluster) -> None:

@@ -10,13 +10,12 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Final
 
-from checker.resources import package_directory
 from tracegen.core.errors import ScenarioError
 from tracegen.core.nemesis import Capability
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import Scenario
 from tracegen.faults.registry import needs_of
-from tracegen.runner.scenario_file import parse_scenario, read_toml
+from tracegen.runner.scenario_file import SCENARIOS, parse_scenario, read_toml, scenario_path
 from tracegen.systems.amberio import operations
 from tracegen.systems.amberio.codes import read_code
 from tracegen.systems.amberio.operations import Listed
@@ -158,7 +157,6 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
     return found
 
 
-SCENARIOS: Final = package_directory("tracegen") / "scenarios"
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
 FEATURES: Final = (
@@ -195,7 +193,7 @@ class ClusterShape:
       them; 0: they are kept.
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
-    - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
+    - `racks`: the nodes are assigned to this many racks in turn; 0: each has its own.
     - `feature`: one of FEATURES, whose workload (`features/`) runs beside a load of S3 clients. "failure_detector"
       instead ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
     - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
@@ -271,7 +269,7 @@ class LoadShape:
     to any key.
 
     `wait_max_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
-    (`tracegen/systems/amberio/unnoticed.py`). 0: no such check.
+    (`tracegen/systems/amberio/audits.py`). 0: no such check.
 
     `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
     """
@@ -376,19 +374,6 @@ def names() -> list[str]:
     return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
 
 
-def scenario_path(name_or_path: str) -> Path:
-    """The file with this path, or of the scenario with this name. Raises ScenarioError if there is none."""
-    path = Path(name_or_path)
-    if path.suffix == ".toml":
-        if not path.is_file():
-            raise ScenarioError(f"{path}: no such file")
-        return path
-    files = {file.stem: file for file in SCENARIOS.glob("*/*.toml")}
-    if name_or_path not in files:
-        raise ScenarioError(f"no scenario is called {name_or_path!r}; there are: {', '.join(names())}")
-    return files[name_or_path]
-
-
 def find(name_or_path: str) -> AmberioScenario:
     """The scenario with this name, or in this file. Raises ScenarioError."""
     return load(scenario_path(name_or_path))
@@ -436,7 +421,7 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
 
 
 def _no_import(scenario: AmberioScenario) -> str:
-    """Why clients of this scenario cannot be judged while the cluster imports objects; "" if they can."""
+    """Why clients of this scenario cannot be checked while the cluster imports objects; "" if they can."""
     if scenario.archive.kind != "s3":
         return 'the harness only puts objects into an S3: use kind = "s3"'
     kinds = [each.kind for each in scenario.operations] or scenario.workload.mix

@@ -13,34 +13,34 @@ import msgspec
 from checker.history.amberio import archive
 from checker.history.amberio.archive import ArchiveKeys
 from tracegen.core.calling import together
-from tracegen.core.cluster import Existing, PluginCluster
+from tracegen.core.cluster import ExistingObject, PluginCluster
 from tracegen.core.errors import importing
 from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
-from tracegen.systems.amberio.archive.audit import audit
-from tracegen.systems.amberio.archive.judge import finalized_early
-from tracegen.systems.amberio.convergence import Held, await_convergence
-from tracegen.systems.amberio.discarded import discarded
-from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vain
+from tracegen.systems.amberio.archive.audit import audit, finalized_early
+from tracegen.systems.amberio.audits import (
+    ReplicaHeads,
+    await_convergence,
+    discarded,
+    forgotten_early,
+    noticed,
+    recorded_in_vain,
+)
 from tracegen.systems.amberio.operations import LISTS, Listed
 from tracegen.systems.amberio.operators import Operators, RemoteOperators
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
-from tracegen.systems.amberio.unnoticed import noticed
-from tracegen.systems.amberio.workload.alive import await_responses, write_everywhere
 from tracegen.systems.amberio.workload.api import api_of
-from tracegen.systems.amberio.workload.client import Client, Shared
+from tracegen.systems.amberio.workload.bucket_settings import SettingsRace
+from tracegen.systems.amberio.workload.client import ObjectClient, Shared
 from tracegen.systems.amberio.workload.conversation import talk
-from tracegen.systems.amberio.workload.existing import await_import, existing
-from tracegen.systems.amberio.workload.final import final_reader, read_everything
-from tracegen.systems.amberio.workload.first import FOREVER_US, write_first
-from tracegen.systems.amberio.workload.mix import Script
-from tracegen.systems.amberio.workload.pace import Arrivals, as_listed, think
-from tracegen.systems.amberio.workload.reads import ObjectRecorder
+from tracegen.systems.amberio.workload.final import await_responses, final_reader, read_everything, write_everywhere
+from tracegen.systems.amberio.workload.mix import Arrivals, Script, as_listed, think
+from tracegen.systems.amberio.workload.prefill import FOREVER_US, await_import, existing, write_first
+from tracegen.systems.amberio.workload.recording import ObjectRecorder
 from tracegen.systems.amberio.workload.revocations import Revocations
-from tracegen.systems.amberio.workload.settings_race import SettingsRace
 
 PROBLEMS_MAX: Final = 20
 _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
@@ -121,7 +121,7 @@ class ObjectClients(_OfScenario):
     mutants: Sequence[str]
     _final_readers: tuple[str, ...] = ()
 
-    def existing(self) -> Sequence[Existing]:
+    def existing(self) -> Sequence[ExistingObject]:
         return existing(self.shared, self.scenario.archive.holds)
 
     async def set_up(self) -> None:
@@ -183,7 +183,9 @@ class ObjectClients(_OfScenario):
         is_open, is_extended = load.loop == "open", phase.is_load_extended
         work = [arrivals.run(duration_s, len(homes), is_extended)] if is_open else []
         for name, home in homes.items():
-            work.append(Client(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended))
+            work.append(
+                ObjectClient(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended)
+            )
         await together(work)
 
     async def _follow_script(self, phase: LoadPhase) -> None:
@@ -191,7 +193,9 @@ class ObjectClients(_OfScenario):
         for operation in self.scenario.operations:
             listed[operation.client].append(operation)
         await together(
-            Client(name, own[0].node, self.shared, Script(own, self.shared.prefix)).run(FOREVER_US, as_listed(phase))
+            ObjectClient(name, own[0].node, self.shared, Script(own, self.shared.prefix)).run(
+                FOREVER_US, as_listed(phase)
+            )
             for name, own in listed.items()
         )
 
@@ -209,8 +213,8 @@ class Convergence(_OfScenario):
     flush_traces: Callable[[], None]
 
     @cached_property
-    def _held(self) -> Held:
-        return Held(self.context.paths.traces)
+    def _held(self) -> ReplicaHeads:
+        return ReplicaHeads(self.context.paths.traces)
 
     async def differences(self) -> list[str]:
         """Wait until the replicas agree. Returns the differences that remain."""

@@ -21,7 +21,7 @@ from checker.progress import Notify
 from checker.resources import package_directory, spec_file
 from tracegen.backends.docker.cluster import DockerCluster
 from tracegen.backends.docker.engine import connect
-from tracegen.core.cluster import Cluster, Existing, PluginCluster, Response
+from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster, Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import Capability
 from tracegen.core.reading import TableReader
@@ -32,17 +32,24 @@ from tracegen.core.workload import Suite
 from tracegen.faults.registry import needs_of
 from tracegen.mutants.process import with_changes, write_changes
 from tracegen.mutants.start import PROGRAM
-from tracegen.runner.checking import checker_verify
+from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import record
 from tracegen.systems.amberio import MANIFEST_NAME
-from tracegen.systems.amberio.archive.s3 import S3Behind, container_server, process_server
-from tracegen.systems.amberio.node_config import NO_SECTIONS, REQUEST_S, Site, disks_below, node_config, write_config
-from tracegen.systems.amberio.probes import HEALTH, coordinator_of, says_ready
+from tracegen.systems.amberio.archive.s3 import ProxiedArchive, container_server, process_server
+from tracegen.systems.amberio.node_config import (
+    NO_SECTIONS,
+    REQUEST_S,
+    NodeSite,
+    disks_below,
+    node_config,
+    write_config,
+)
+from tracegen.systems.amberio.probes import HEALTH, coordinator_of, reports_ready
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ClusterShape, read_tables
 from tracegen.systems.amberio.suite import workloads_of
+from tracegen.systems.amberio.workload.exchange import refused
 from tracegen.systems.amberio.workload.native import BLOBS
-from tracegen.systems.amberio.workload.shapes import refused
 
 TIMEOUT_S: Final = REQUEST_S + 1.0
 SIZES: Final = ("3", "5", "7")
@@ -70,7 +77,7 @@ class Amberio(System):
         count = int(self.options["nodes"])
         self._shape = ClusterShape(nodes=count, factor=count, min_write_replicas=count // 2 + 1)
         self._archive = NO_ARCHIVE
-        self._s3: S3Behind | None = None
+        self._s3: ProxiedArchive | None = None
         self._secret = secrets.token_hex(16)
         self.nodes = self._shape.node_ids
         self.mutants = tuple(self.options["mutant"].splitlines())
@@ -87,7 +94,7 @@ class Amberio(System):
     def own_suite(self, scenario: Scenario) -> Suite | None:
         if not isinstance(scenario, AmberioScenario):
             return None
-        return Suite(partial(workloads_of, scenario, self.mutants), [checker_verify])
+        return Suite(partial(workloads_of, scenario, self.mutants), [verify])
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         self._paths = RunPaths(run_paths.root.absolute())
@@ -103,8 +110,8 @@ class Amberio(System):
 
     @asynccontextmanager
     async def running_archive(
-        self, cluster: PluginCluster, existing: Sequence[Existing]
-    ) -> AsyncIterator[S3Behind | None]:
+        self, cluster: PluginCluster, existing: Sequence[ExistingObject]
+    ) -> AsyncIterator[ProxiedArchive | None]:
         if self._archive.kind != "s3":
             yield None
             return
@@ -113,7 +120,7 @@ class Amberio(System):
             server = container_server(cluster, str(self.container.machine_image), changes)
         else:
             server = process_server(log)
-        self._s3 = S3Behind(self.nodes, server, log, changes, self._archive.request_lifetime_s)
+        self._s3 = ProxiedArchive(self.nodes, server, log, changes, self._archive.request_lifetime_s)
         try:
             await self._s3.start(existing)
             yield self._s3
@@ -138,7 +145,7 @@ class Amberio(System):
 
     def is_ready(self, node: Node) -> bool:
         response = _request(node, "GET", HEALTH)
-        if not says_ready(response):
+        if not reports_ready(response):
             raise HarnessError(f"{response.status} {response.body[:200].decode(errors='replace')}")
         return True
 
@@ -154,10 +161,10 @@ class Amberio(System):
     def wall_clock_s(self, node: Node) -> float:
         return parsedate_to_datetime(_request(node, "GET", HEALTH).headers[b"date"].decode()).timestamp()
 
-    def _site(self, node: Node) -> Site:
+    def _site(self, node: Node) -> NodeSite:
         # a machine keeps the file that fills its disk at the top
         disks = disks_below(str(node.data / node.name if self.image else node.data), self._shape.disks_per_node)
-        return Site(node.name, *node.address, disks, str(node.traces))
+        return NodeSite(node.name, *node.address, disks, str(node.traces))
 
     def _use_containers(self, needs_faketime: bool, notify: Notify) -> None:
         from tracegen.backends.docker.images import images  # late: only this backend needs its libraries

@@ -18,7 +18,7 @@ from tracegen.core.run_paths import RunPaths, last_lines
 from tracegen.core.scenario import Rotation, Scenario
 from tracegen.core.system import Node, System
 from tracegen.core.workload import RunContext, Suite, Workload
-from tracegen.systems.block.load import Device, DeviceError, Load
+from tracegen.systems.block.load import BlockLoad, Device, DeviceError
 
 SERVER: Final = "server"
 CONNECTIONS_MAX: Final = 4
@@ -38,7 +38,7 @@ Connect = Callable[[], Awaitable[DeviceConnection]]
 
 
 @dataclass(frozen=True)
-class Plan:
+class BlockPlan:
     """`requests` of each round are sent, `depth` at a time, before its fault. Any one step may take `timeout_s`."""
 
     rounds: int = 20
@@ -57,7 +57,7 @@ class BlockServer(System):
     workloads = ()
 
     def __init__(
-        self, plan: Plan, connect: Connect, crash: Callable[[], object] | None = None, server: str | None = None
+        self, plan: BlockPlan, connect: Connect, crash: Callable[[], object] | None = None, server: str | None = None
     ) -> None:
         super().__init__("block", Path.cwd(), {})
         self._plan = plan
@@ -101,8 +101,8 @@ def requests_of(run_paths: RunPaths) -> list[BlockRequest]:
 class _Rounds(Workload):
     """A fault is due when a round has sent enough, and is injected while its requests are still in flight."""
 
-    def __init__(self, plan: Plan, connect: Connect, context: RunContext, has_faults: bool) -> None:
-        self._load = Load(plan.blocks, secrets.randbits(64), context.recorder.clock.now_us)
+    def __init__(self, plan: BlockPlan, connect: Connect, context: RunContext, has_faults: bool) -> None:
+        self._load = BlockLoad(plan.blocks, secrets.randbits(64), context.recorder.clock.now_us)
         self._plan = plan
         self._connect = connect
         self._context = context

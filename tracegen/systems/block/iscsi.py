@@ -110,8 +110,8 @@ class IscsiDevice:
         if size_bytes:
             add = library.scsi_task_add_data_out_buffer if content else library.scsi_task_add_data_in_buffer
             add(task, size_bytes, buffer)
-        is_answered = bool(library.iscsi_scsi_command_sync(self._context, self._lun, task, None))
-        if not is_answered or not 0 <= task[0] <= 0xFF:
+        is_acknowledged = bool(library.iscsi_scsi_command_sync(self._context, self._lun, task, None))
+        if not is_acknowledged or not 0 <= task[0] <= 0xFF:
             self._is_broken = True  # the library may still refer to the task, which therefore is not freed
             raise DeviceError("the connection has broken")
         status = task[0]

@@ -28,7 +28,7 @@ class Device(Protocol):
     abilities: Collection[str]
 
     async def execute(self, request: BlockRequest, content: bytes) -> bytes:
-        """Carry a request out, and return what it has read. Raises DeviceError."""
+        """Execute a request, and return what it has read. Raises DeviceError."""
 
 
 def span_of(request: BlockRequest) -> tuple[int, int]:
@@ -36,7 +36,7 @@ def span_of(request: BlockRequest) -> tuple[int, int]:
     return request.block * BLOCK_BYTES, request.count * BLOCK_BYTES
 
 
-class Load:
+class BlockLoad:
     """The requests of one run to the first `blocks` of a device. `run` tells its stamps from those of other runs."""
 
     def __init__(self, blocks: int, run: int, now_us: Callable[[], int]) -> None:

@@ -11,13 +11,13 @@ from urllib.parse import unquote
 
 from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
 from tracegen.core.calling import together
-from tracegen.systems.s3.session import BACKOFF_S, Session
+from tracegen.systems.s3.session import BACKOFF_S, S3Session
 
 TIMEOUT_S: Final = 20.0
 """How long the clean-up goes on while no request succeeds."""
 
 
-async def clean(session: Session) -> list[str]:
+async def clean(session: S3Session) -> list[str]:
     """Delete all uploads, objects and versions, and the bucket if the run created it. Returns what may be left."""
     return await _Cleaning(session).run()
 
@@ -33,7 +33,7 @@ def is_transient(call: Call) -> bool:
 
 
 class _Cleaning:
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: S3Session) -> None:
         self._session = session
         self._end_s = time.monotonic() + TIMEOUT_S
         self._left: set[str] = set()
@@ -91,7 +91,7 @@ class _Cleaning:
             self._left.add(request.key)
 
     async def _insist(self, client: int, request: Request) -> Call | None:
-        """Try one address after the other until there is a definite reply; None if patience runs out."""
+        """Try one address after the other until there is a definite reply; None if the time runs out."""
         while time.monotonic() < self._end_s:
             call = await self._session.attempt(client, request)
             if not is_transient(call):

@@ -32,7 +32,7 @@ from tracegen.core.workload import LoadPhase, RunContext, Suite, Workload
 from tracegen.systems.s3 import probes, races
 from tracegen.systems.s3.cleaning import clean, is_transient, written_keys
 from tracegen.systems.s3.mix import mix
-from tracegen.systems.s3.session import Session, Target, connection_to, is_unanswered
+from tracegen.systems.s3.session import S3Session, S3Target, connection_to, is_unanswered
 from tracegen.systems.s3.verdict import PROBE_VERSION, conformance_checks
 
 ROUND_REQUESTS: Final = 5000
@@ -76,7 +76,7 @@ class Conformance:
     """
 
     system: System
-    target: Target
+    target: S3Target
     clients: int
     operations: int
     seed: int
@@ -155,7 +155,7 @@ class _S3Workload(Workload):
 
     async def set_up(self) -> None:
         """Create the bucket if need be, and make sure that every address accepts a write."""
-        session = self.session = Session(self._target(), self._test.clients, self._context.recorder)
+        session = self.session = S3Session(self._target(), self._test.clients, self._context.recorder)
         if session.target.bucket is None:
             created = await self._repeat(Request("CreateBucket"))
             if created.reply.code != "BucketAlreadyOwnedByYou":
@@ -179,7 +179,7 @@ class _S3Workload(Workload):
             if self.left and (error := sys.exception()):
                 error.add_note(f"{session.bucket}/{session.prefix} could not be cleaned up; delete it by hand")
 
-    def _target(self) -> Target:
+    def _target(self) -> S3Target:
         return self._test.target
 
     async def _round(self, until_requests: int) -> None:
@@ -283,7 +283,7 @@ class _UnderFaults(_S3Workload):
         self._test.submit(self.session.calls)
         return []
 
-    def _target(self) -> Target:
+    def _target(self) -> S3Target:
         system, given = self._test.system, self._test.target
         options, nodes = system.options, [system.cluster[name] for name in system.node_names]
         own = Credentials(options["access_key"], options.get("secret_key", "")) if "access_key" in options else None

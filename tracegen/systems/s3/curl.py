@@ -4,10 +4,10 @@ import shlex
 
 from checker.history.s3.calls import Call
 from tracegen.systems.s3 import wire
-from tracegen.systems.s3.session import Target
+from tracegen.systems.s3.session import S3Target
 
 
-def curl_line(call: Call, target: Target) -> str:
+def curl_line(call: Call, target: S3Target) -> str:
     """The command. It takes credentials from the environment, so a report has no secret."""
     url, _, bucket = call.url.rpartition("/")
     request, message = call.request, wire.encode(call.request, bucket, target.region)
@@ -31,7 +31,7 @@ def curl_line(call: Call, target: Target) -> str:
     return f"{source}curl -s {shlex.join(words)}{_signing(target)}"
 
 
-def _signing(target: Target) -> str:
+def _signing(target: S3Target) -> str:
     if target.credentials is None:
         return ""
     words = ["-H", f"x-amz-content-sha256: {wire.UNSIGNED_PAYLOAD}", "--aws-sigv4", f"aws:amz:{target.region}:s3"]

@@ -12,7 +12,7 @@ from checker.history.s3.calls import WRITES, Request
 from checker.history.s3.replay import UNKNOWN_WRITES_MAX
 from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart
-from tracegen.systems.s3.session import SMALL_BYTES, Session
+from tracegen.systems.s3.session import SMALL_BYTES, S3Session
 
 TEAM_CLIENTS: Final = 4
 FOLDER_OPERATIONS: Final = 100
@@ -30,7 +30,7 @@ WEIGHTS: Final = {
 }
 
 
-async def mix(session: Session, draw: random.Random, is_over: Callable[[], bool]) -> None:
+async def mix(session: S3Session, draw: random.Random, is_over: Callable[[], bool]) -> None:
     """Keep all clients busy until `is_over`."""
     folders: dict[int, _Folder] = {}
 
@@ -46,7 +46,7 @@ async def mix(session: Session, draw: random.Random, is_over: Callable[[], bool]
 
 @dataclass
 class _Folder:
-    session: Session
+    session: S3Session
     prefix: str
     operations: int = 0
     unknown_writes: int = 0

@@ -3,15 +3,15 @@
 from collections.abc import Sequence
 
 from checker.history.s3.calls import Call, Request
-from tracegen.systems.s3.session import SMALL_BYTES, Session
+from tracegen.systems.s3.session import SMALL_BYTES, S3Session
 
 
-async def create(session: Session, client: int, key: str) -> Call:
+async def create(session: S3Session, client: int, key: str) -> Call:
     """Create an upload."""
     return await session.send(client, Request("CreateMultipartUpload", key))
 
 
-async def add_part(session: Session, client: int, created: Call, number: int, size_bytes: int = SMALL_BYTES) -> Call:
+async def add_part(session: S3Session, client: int, created: Call, number: int, size_bytes: int = SMALL_BYTES) -> Call:
     """Send a new body as a part of an upload that was created successfully."""
     body, upload = session.body(size_bytes), created.reply.upload
     return await session.send(client, Request("UploadPart", created.request.key, body, upload=upload, part=number))
@@ -24,7 +24,7 @@ def completion(parts: Sequence[Call]) -> Request:
     return Request("CompleteMultipartUpload", first.key, body, upload=first.upload, parts=etags)
 
 
-async def prepare(session: Session, client: int, key: str) -> Request | None:
+async def prepare(session: S3Session, client: int, key: str) -> Request | None:
     """Create an upload with one small part. Returns its completion, or None if a step has failed."""
     created = await create(session, client, key)
     if not created.is_ok:

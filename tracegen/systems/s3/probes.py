@@ -13,7 +13,7 @@ from checker.history.s3.calls import Request
 from tracegen.clients import http
 from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart
-from tracegen.systems.s3.session import Session
+from tracegen.systems.s3.session import S3Session
 
 WRITER, READER = 0, 1
 PART_BYTES: Final = 5 * 1024 * 1024
@@ -25,14 +25,14 @@ NAMES: Final = ("a b", "a+b", "a%2Fb", "a-b", "a/b", "a/c/1", "a/c/2", "a0", "a\
 ESCAPED_NAME: Final = "a b+c%2Fd&\u00e9"
 """It changes if it is decoded once too often or too seldom, as a URL, a form or XML."""
 METADATA: Final = {
-    "content-type": "application/x-certificate",
+    "content-type": "application/x-conformance",
     "cache-control": "max-age=17",
     "content-disposition": 'attachment; filename="a b.txt"',
     "x-amz-meta-note": "as it was written",
 }
 
 
-async def lifetime(session: Session) -> None:
+async def lifetime(session: S3Session) -> None:
     """Create, replace and delete an object, and look at it in every way after each step."""
     folder = session.folder("lifetime")
     key = f"{folder}key"
@@ -44,7 +44,7 @@ async def lifetime(session: Session) -> None:
             await session.send(READER, read)
 
 
-async def reads(session: Session) -> None:
+async def reads(session: S3Session) -> None:
     """Read metadata, ranges of all three forms, and in every way with If-Match of the current and an older object."""
     key = f"{session.folder('reads')}key"
     old = await session.put(WRITER, key)
@@ -58,12 +58,12 @@ async def reads(session: Session) -> None:
         await _read_in_every_way(session, Request("GetObject", key, if_match=put.reply.etag))
 
 
-async def _read_in_every_way(session: Session, get: Request) -> None:
+async def _read_in_every_way(session: S3Session, get: Request) -> None:
     for read in (get, replace(get, range=RANGES[0]), replace(get, action="HeadObject")):
         await session.send(READER, read)
 
 
-async def lists(session: Session) -> None:
+async def lists(session: S3Session) -> None:
     """List unusual names by both calls: whole, in pages, grouped, and from the middle."""
     folder = session.folder("lists")
     for name in NAMES:
@@ -76,7 +76,7 @@ async def lists(session: Session) -> None:
         await session.pages(READER, replace(whole, after=f"{folder}a/c/1"))
 
 
-async def bulk_delete(session: Session) -> None:
+async def bulk_delete(session: S3Session) -> None:
     """Delete two of three objects in one request, with a key that does not exist; then one with an unusual name."""
     folder = session.folder("bulk")
     keys = tuple(folder + name for name in (ESCAPED_NAME, "kept", "b", "c", "missing"))
@@ -90,7 +90,7 @@ async def bulk_delete(session: Session) -> None:
     await session.pages(READER, Request("ListObjectsV2", folder))
 
 
-async def conditions(session: Session) -> None:
+async def conditions(session: S3Session) -> None:
     """Write on true and on false conditions with no other write in flight, where 409 is not an excuse."""
     key = f"{session.folder('conditions')}key"
 
@@ -107,7 +107,7 @@ async def conditions(session: Session) -> None:
     await write_and_read()
 
 
-async def checksums(session: Session) -> None:
+async def checksums(session: S3Session) -> None:
     """Write with a right checksum, then with a wrong one."""
     for kind in (Request("PutObject", checksum="md5"), Request("PutObject", checksum="sha256")):
         put = replace(kind, key=f"{session.folder('checksum')}key", body=session.body())
@@ -117,7 +117,7 @@ async def checksums(session: Session) -> None:
         await session.get(READER, put.key)
 
 
-async def spoiled_parts(session: Session) -> None:
+async def corrupt_parts(session: S3Session) -> None:
     """Send a part again, with a wrong Content-MD5 and with half a body; then complete the upload with the first one."""
     key = f"{session.folder('spoiled')}key"
     created = await multipart.create(session, WRITER, key)
@@ -133,7 +133,7 @@ async def spoiled_parts(session: Session) -> None:
         await session.get(READER, key)
 
 
-async def broken_connections(session: Session) -> None:
+async def broken_connections(session: S3Session) -> None:
     """Hang up in mid-body on a new and on an existing key, and on a third key before the reply."""
     folder = session.folder("broken")
     new, existing, unheard = keys = [folder + name for name in ("new", "existing", "unheard")]
@@ -147,7 +147,7 @@ async def broken_connections(session: Session) -> None:
             await session.get(READER, key)
 
 
-async def completed_upload(session: Session) -> None:
+async def completed_upload(session: S3Session) -> None:
     """Send parts at once, one again, one that is not used, and one after the completion."""
     key = f"{session.folder('upload')}key"
     created = await session.send(WRITER, Request("CreateMultipartUpload", key, metadata=METADATA))
@@ -155,34 +155,34 @@ async def completed_upload(session: Session) -> None:
         return
     parts = await together(multipart.add_part(session, number % 2, created, number) for number in (1, 2, 3))
     parts.append(await multipart.add_part(session, WRITER, created, 1, PART_BYTES))
-    await _look_at_upload(session, key)
+    await _read_upload(session, key)
     if all(part.is_ok for part in parts):
         completed = await session.send(WRITER, multipart.completion([parts[3], parts[1]]))
-        await _look_at_upload(session, key)
+        await _read_upload(session, key)
         if completed.is_ok:
             await multipart.add_part(session, READER, created, 2)
             await session.get(READER, key)
             await session.send(READER, Request("GetObject", key, range=f"{PART_BYTES - 50}-{PART_BYTES + 49}"))
 
 
-async def aborted_upload(session: Session) -> None:
+async def aborted_upload(session: S3Session) -> None:
     """Abort an upload, then send a late part and try to complete it."""
     key = f"{session.folder('abort')}key"
     if completion := await multipart.prepare(session, WRITER, key):
-        await _look_at_upload(session, key)
+        await _read_upload(session, key)
         await session.send(WRITER, Request("AbortMultipartUpload", key, upload=completion.upload))
-        await _look_at_upload(session, key)
+        await _read_upload(session, key)
         await session.send(READER, Request("UploadPart", key, session.body(), upload=completion.upload, part=2))
         await session.send(READER, completion)
         await session.get(READER, key)
 
 
-async def _look_at_upload(session: Session, key: str) -> None:
+async def _read_upload(session: S3Session, key: str) -> None:
     await session.send(READER, Request("ListMultipartUploads", key))
     await session.get(READER, key)
 
 
-async def copies(session: Session) -> None:
+async def copies(session: S3Session) -> None:
     """Copy an object whole and as a part, then replace and delete the source."""
     folder = session.folder("copy")
     source, whole, in_parts = (folder + name for name in ("source", "whole", "in-parts"))
@@ -206,33 +206,33 @@ async def copies(session: Session) -> None:
         await session.get(READER, in_parts)
 
 
-async def versions(session: Session) -> None:
+async def versions(session: S3Session) -> None:
     """Make versions, some at once, and a delete marker; then delete the marker and the newest version."""
     key = f"{session.folder('versions')}key"
     puts = [await session.put(WRITER, key)]
     if not puts[0].reply.version:
         return
     puts += await together(session.put(client, key) for client in range(min(3, session.clients)))
-    await _look_at_versions(session, key)
+    await _read_versions(session, key)
     puts.append(await session.put(READER, key))
     marker = await session.send(WRITER, Request("DeleteObject", key))
-    await _look_at_versions(session, key)
+    await _read_versions(session, key)
     await session.pages(READER, Request("ListObjectVersions", key, limit=2))
     for put in puts:
         await _read_in_every_way(session, Request("GetObject", key, version=put.reply.version))
     for made in (marker, puts[-1]):
         if made.reply.version:
             await session.send(WRITER, Request("DeleteObject", key, version=made.reply.version))
-            await _look_at_versions(session, key)
+            await _read_versions(session, key)
 
 
-async def _look_at_versions(session: Session, key: str) -> None:
+async def _read_versions(session: S3Session, key: str) -> None:
     await session.pages(READER, Request("ListObjectVersions", key))
     await session.get(READER, key)
 
 
 PROBES: Final = (
     *(broken_connections, lifetime, reads, lists, bulk_delete),
-    *(conditions, checksums, spoiled_parts, completed_upload, aborted_upload, copies),
+    *(conditions, checksums, corrupt_parts, completed_upload, aborted_upload, copies),
 )
 """Those that need no versioning. A request that is abandoned comes first, so that it has landed before the clean-up."""

@@ -13,13 +13,13 @@ from checker.history.s3.calls import Request
 from tracegen.clients import http
 from tracegen.core.calling import together
 from tracegen.systems.s3 import multipart
-from tracegen.systems.s3.session import Session
+from tracegen.systems.s3.session import S3Session
 
 SLOW_BYTES: Final = 64 * 1024
 UPLOADS_MAX: Final = 8
 
 
-async def race_puts(session: Session) -> None:
+async def race_puts(session: S3Session) -> None:
     """All clients put at once."""
 
     async def heat(put: Request) -> None:
@@ -28,7 +28,7 @@ async def race_puts(session: Session) -> None:
     await _race(session, "race", heat)
 
 
-async def race_slow_bodies(session: Session) -> None:
+async def race_slow_bodies(session: S3Session) -> None:
     """A second body begins while the first is paused, so a store that checks only on arrival lets both through."""
 
     async def send(client: int, put: Request) -> None:
@@ -38,7 +38,7 @@ async def race_slow_bodies(session: Session) -> None:
     await _race(session, "slow", lambda put: together(send(client, put) for client in (0, 1)))
 
 
-async def race_completions(session: Session) -> None:
+async def race_completions(session: S3Session) -> None:
     """Clients prepare an upload each, and complete them at once."""
 
     async def heat(put: Request) -> None:
@@ -53,7 +53,7 @@ async def race_completions(session: Session) -> None:
     await _race(session, "completions", heat)
 
 
-async def _race(session: Session, purpose: str, heat: Callable[[Request], Awaitable[object]]) -> None:
+async def _race(session: S3Session, purpose: str, heat: Callable[[Request], Awaitable[object]]) -> None:
     key = f"{session.folder(purpose)}key"
     await heat(Request("PutObject", key, if_none_match=True))
     if etag := (await session.get(0, key)).reply.etag:

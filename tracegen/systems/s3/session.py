@@ -37,7 +37,7 @@ SPARE_REPLY_BYTES: Final = 16 * 1024 * 1024
 
 
 @dataclass(frozen=True)
-class Target:
+class S3Target:
     """One store at one or more addresses. Without a bucket, one is created; without credentials, nothing is signed."""
 
     urls: tuple[str, ...]
@@ -47,10 +47,10 @@ class Target:
     timeout_s: float = TIMEOUT_S
 
 
-class Session:
+class S3Session:
     """The clients of one run, numbered from 0 and spread over the addresses. All keys begin with `prefix`."""
 
-    def __init__(self, target: Target, clients: int, recorder: Recorder | None = None) -> None:
+    def __init__(self, target: S3Target, clients: int, recorder: Recorder | None = None) -> None:
         name = f"amberio-conformance-{uuid.uuid4().hex[:12]}"
         self.target = target
         self.clients = clients

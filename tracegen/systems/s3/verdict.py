@@ -11,7 +11,7 @@ from checker.terminal import one_line
 from checker.verdict import Anomaly, Check, Status
 from tracegen.systems.s3.curl import curl_line
 from tracegen.systems.s3.profiles import DURABILITY, PROFILES
-from tracegen.systems.s3.session import Target
+from tracegen.systems.s3.session import S3Target
 
 PROBE_VERSION: Final = 3
 """Raise it when requests or checks change so that the same store may get another verdict."""
@@ -24,7 +24,7 @@ _UNOBSERVED: Final = {
 
 
 def conformance_checks(
-    findings: Findings, replayed: Mapping[str, Status], target: Target, application: str | None = None
+    findings: Findings, replayed: Mapping[str, Status], target: S3Target, application: str | None = None
 ) -> list[Check]:
     """`replayed` is TLC's result for each folder. Required are the promises that were observed, or `application`."""
     promises = {name: _promise(name, findings, replayed, target, application is None) for name in PROMISES}
@@ -32,7 +32,7 @@ def conformance_checks(
     return [*promises.values(), *applications, *([_replay(replayed, findings)] if replayed else [])]
 
 
-def _promise(name: str, findings: Findings, replayed: Mapping[str, Status], target: Target, decides: bool) -> Check:
+def _promise(name: str, findings: Findings, replayed: Mapping[str, Status], target: S3Target, decides: bool) -> Check:
     anomalies, reasons = [], []
     if violation := findings.smallest.get(name):
         text = f"{one_line(violation.reason)}\nTheorem {PROMISES[name].theorem}."
@@ -57,7 +57,7 @@ def _promise(name: str, findings: Findings, replayed: Mapping[str, Status], targ
     )
 
 
-def _script(violation: Violation, target: Target) -> Iterator[str]:
+def _script(violation: Violation, target: S3Target) -> Iterator[str]:
     """It is pasted into shells, where a line break or a control character from the store could start a command."""
     for call in violation.calls:
         yield one_line(f"# {call.client}, {call.invoke_us / 1e6:.4f} to {call.return_us / 1e6:.4f} s: {call}")

@@ -1,4 +1,4 @@
-"""`tracegen block` catches each lie of a server by the promise that it breaks, and accuses no honest server."""
+"""`tracegen block` catches each flaw of a server by the promise that it breaks, and refuses no correct server."""
 
 import asyncio
 import tempfile
@@ -15,16 +15,16 @@ from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import record
-from tracegen.systems.block.device import BlockServer, Plan, requests_of
-from tracegen.systems.block.liar import LIES, Liar
+from tracegen.systems.block.device import BlockPlan, BlockServer, requests_of
+from tracegen.systems.block.flawed_server import FLAWS, FlawedServer
 from tracegen.systems.block.nbd import NbdDevice
 
 
-def history_of(lie: str, seed: int, depth: int = 1) -> list[BlockRequest]:
+def history_of(flaw: str, seed: int, depth: int = 1) -> list[BlockRequest]:
     async def recorded(run_paths: RunPaths) -> list[BlockRequest]:
-        async with await asyncio.start_server(Liar(lie).serve, "127.0.0.1", 0) as server:
+        async with await asyncio.start_server(FlawedServer(flaw).serve, "127.0.0.1", 0) as server:
             connect = partial(NbdDevice.connect, f"nbd://127.0.0.1:{server.sockets[0].getsockname()[1]}")
-            system = BlockServer(Plan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect)
+            system = BlockServer(BlockPlan(rounds=6, requests=20, depth=depth, blocks=24, seed=seed), connect)
             await record(system, system.scenario, run_paths)
             await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
             return requests_of(run_paths)
@@ -37,19 +37,19 @@ def broken(history: list[BlockRequest], claims: Collection[Guarantee]) -> set[st
     return {fault.name for fault in find_anomalies(history, claims)}
 
 
-@pytest.mark.parametrize(("lie", "promise"), [*LIES.items(), ("", "write-through")])
-def test_a_lie_is_caught_and_a_promise_that_is_not_made_is_not_required(lie: str, promise: str) -> None:
+@pytest.mark.parametrize(("flaw", "promise"), [*FLAWS.items(), ("", "write-through")])
+def test_a_flaw_is_caught_and_a_promise_that_is_not_made_is_not_required(flaw: str, promise: str) -> None:
     claims = [claim for claim in Guarantee if claim == promise]
-    histories = (history_of(lie, seed) for seed in range(50))
+    histories = (history_of(flaw, seed) for seed in range(50))
     history = next(each for each in histories if promise in broken(each, claims))
     assert not claims or broken(history, ()) == set()
 
 
-def test_every_promise_has_its_lie() -> None:
-    assert {*LIES.values(), "write-through"} == PROMISES.keys()
+def test_every_promise_has_its_flaw() -> None:
+    assert {*FLAWS.values(), "write-through"} == PROMISES.keys()
 
 
-def test_an_honest_server_that_loses_its_cache_is_not_accused(is_small: bool) -> None:
+def test_a_correct_server_that_loses_its_cache_is_accepted(is_small: bool) -> None:
     for seed in range(4 if is_small else 40):
         assert find_anomalies(history_of("", seed, depth=1 + seed % 8), VOLUME_GUARANTEES) == []
 

@@ -95,4 +95,4 @@ class Leaky(ToySystem):
 def test_an_oversized_answer_has_an_unknown_outcome() -> None:
     with serving() as server, pytest.raises(templates.UnexpectedResponse, match="longer than"):
         server.trouble = lambda *_: Response(200, b"x" * 17_000_000)
-        templates.Request(http=f"GET {server.url}/b", timeout_s=60).send(Address("", 0), {})
+        templates.RequestTemplate(http=f"GET {server.url}/b", timeout_s=60).send(Address("", 0), {})

@@ -104,13 +104,13 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workloads, "OVERSLEEP_S", 0.01)
 
 
-def judged(store: Store, run: Path, clients: int = 4) -> Verdict:
+def checked(store: Store, run: Path, clients: int = 4) -> Verdict:
     return run_system(store, RunPaths(run), workload=store.name, fault_s=0, rate_per_s=2000, count=clients)
 
 
 @pytest.mark.parametrize("workload", GENERATORS)
 def test_a_correct_store_is_accepted(workload: str, tmp_path: Path) -> None:
-    verdict = judged(Store(workload), tmp_path)
+    verdict = checked(Store(workload), tmp_path)
     assert (verdict.status, verdict.reasons, verdict.anomalies) == ("accepted", [], [])
     assert set(verdict.check("history").outcomes) == {"ok", "failed", "unknown"}
 
@@ -118,12 +118,12 @@ def test_a_correct_store_is_accepted(workload: str, tmp_path: Path) -> None:
 @pytest.mark.deep
 @pytest.mark.parametrize("workload", GENERATORS)
 def test_a_forgetful_store_is_refused(workload: str, tmp_path: Path) -> None:
-    assert judged(Store(workload, forgets=True), tmp_path, clients=1).status == "refused"
+    assert checked(Store(workload, forgets=True), tmp_path, clients=1).status == "refused"
 
 
 def test_a_system_that_runs_already_can_be_judged_twice(tmp_path: Path) -> None:
     store = Store("set")
-    assert [judged(store, tmp_path / run).status for run in "ab"] == ["accepted", "accepted"]
+    assert [checked(store, tmp_path / run).status for run in "ab"] == ["accepted", "accepted"]
 
 
 def test_a_function_that_never_succeeds_gives_no_verdict(tmp_path: Path) -> None:
@@ -133,7 +133,7 @@ def test_a_function_that_never_succeeds_gives_no_verdict(tmp_path: Path) -> None
                 raise Refused("unknown command")
             return super().invoke(call)
 
-    verdict = judged(WithoutCas("cas-register"), tmp_path)
+    verdict = checked(WithoutCas("cas-register"), tmp_path)
     assert verdict.status == "unchecked"
     assert verdict.reasons[0].startswith("no cas succeeded") and verdict.reasons[0].endswith("unknown command")
 
@@ -149,7 +149,7 @@ def test_the_operation_of_a_client_that_hangs_stays_unknown(tmp_path: Path, monk
             return result
 
     monkeypatch.setattr(load, "STOP_S", 0.1)
-    verdict = judged(Hanging("set"), tmp_path)
+    verdict = checked(Hanging("set"), tmp_path)
     over.set()
     assert verdict.status == "accepted"
     assert any(each.return_us is None for each in read_history(tmp_path).operations)

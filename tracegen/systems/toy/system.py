@@ -42,7 +42,7 @@ class ToySystem(System):
 
 
 class ToyClient(Client):
-    """How an operation is carried out. Use your system's own driver, with a time-out, and with retries turned off."""
+    """How an operation is executed. Use your system's own driver, with a time-out, and with retries turned off."""
 
     def __init__(self, address: Address) -> None:
         self._address = address

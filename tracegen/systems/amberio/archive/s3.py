@@ -23,7 +23,7 @@ from tracegen.backends.process import ProcessTree
 from tracegen.backends.proxy import HOST
 from tracegen.backends.spawning import free_ports
 from tracegen.clients.http import HttpConnection
-from tracegen.core.cluster import Change, Crossing, Existing, Held, Response, Way
+from tracegen.core.cluster import ArchiveChange, ArchiveEntry, ArchiveRoute, ExistingObject, ProbeResult, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 from tracegen.systems.amberio.archive.metadata import GENERATION
@@ -63,7 +63,7 @@ def container_server(cluster: DockerCluster, image: str, changes: Path) -> S3Ser
     return S3Server(*cluster.archive_container(image, binds), "python3", environment, cluster.gateway)
 
 
-async def request(address: Address, target: str, deadline_s: float, put: Existing | None = None) -> Response:
+async def request(address: Address, target: str, deadline_s: float, put: ExistingObject | None = None) -> Response:
     """Send a GET, or a PUT, to an S3 server or proxy, on a new connection. Raises NotSent and Lost."""
     connection = HttpConnection(*address)
     try:
@@ -75,8 +75,8 @@ async def request(address: Address, target: str, deadline_s: float, put: Existin
         connection.close()
 
 
-class S3Behind:
-    """See `face.ArchiveBehind`. Call `start` first and `stop` at the end."""
+class ProxiedArchive:
+    """See `ControlledArchive`. Call `start` first and `stop` at the end."""
 
     def __init__(
         self, nodes: Sequence[str], server: S3Server, log: Path, changes: Path, request_lifetime_s: float
@@ -85,11 +85,11 @@ class S3Behind:
         self._log = log
         self._changes = changes
         self._address = server.address
-        self._ways = {node: Way() for node in nodes}
+        self._routes = {node: ArchiveRoute() for node in nodes}
         self._lifetime_s = request_lifetime_s
         self._proxies: dict[str, ArchiveProxy] = {}
 
-    async def start(self, existing: Sequence[Existing] = ()) -> None:
+    async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         """Start the server with these objects, and the proxies.
 
         Raises HarnessError with the server's output.
@@ -101,7 +101,7 @@ class S3Behind:
         for each in existing:
             await self._ask(f"/{BUCKET}/{quote(each.key)}", each)
         self._changes.write_bytes(b"")
-        for node, way in self._ways.items():
+        for node, way in self._routes.items():
             proxy = self._proxies[node] = ArchiveProxy(node, self._address, way, self._lifetime_s, node)
             await proxy.open(self._server.proxies_at)
 
@@ -130,8 +130,8 @@ class S3Behind:
     def late(self) -> int:
         return sum(proxy.late for proxy in self._proxies.values())
 
-    def way(self, node: str) -> Way:
-        return self._ways[node]
+    def route(self, node: str) -> ArchiveRoute:
+        return self._routes[node]
 
     def end_hanging_requests(self, node: str) -> None:
         self._proxies[node].break_connections(only_silent=True)
@@ -139,18 +139,18 @@ class S3Behind:
     def break_connections(self, node: str) -> None:
         self._proxies[node].break_connections()
 
-    async def try_way(self, node: str, timeout_s: float) -> Crossing:
+    async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
         clock = asyncio.get_running_loop().time
         start_s = clock()
         try:
             await request(self._proxies[node].address, f"/{BUCKET}?list-type=2&max-keys=1", timeout_s)
         except (Lost, NotSent):
             took_s = clock() - start_s
-            return Crossing("broken" if took_s < timeout_s * 0.95 else "stalled", took_s * 1000)
-        return Crossing("answered", (clock() - start_s) * 1000)
+            return ProbeResult("broken" if took_s < timeout_s * 0.95 else "stalled", took_s * 1000)
+        return ProbeResult("answered", (clock() - start_s) * 1000)
 
-    async def contents(self) -> dict[str, Held]:
-        held: dict[str, Held] = {}
+    async def contents(self) -> dict[str, ArchiveEntry]:
+        held: dict[str, ArchiveEntry] = {}
         after = ""
         while True:
             page = await self._ask(f"/{BUCKET}?list-type=2&max-keys=1000&start-after={quote(after, safe='')}")
@@ -162,11 +162,11 @@ class S3Behind:
                 return held
             after = keys[-1]
 
-    def changes(self) -> Sequence[Change]:
+    def changes(self) -> Sequence[ArchiveChange]:
         content = self._changes.read_bytes()
-        return msgspec.json.Decoder(Change).decode_lines(content[: content.rfind(b"\n") + 1])
+        return msgspec.json.Decoder(ArchiveChange).decode_lines(content[: content.rfind(b"\n") + 1])
 
-    async def _ask(self, target: str, put: Existing | None = None) -> Response:
+    async def _ask(self, target: str, put: ExistingObject | None = None) -> Response:
         try:
             response = await request(self._address, target, READ_S, put)
         except (Lost, NotSent) as error:
@@ -196,7 +196,7 @@ class S3Behind:
         return last_lines(self._log)
 
 
-def _held(answer: Response) -> Held:
-    text = answer.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
+def _held(response: Response) -> ArchiveEntry:
+    text = response.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
     number = int(text) if text.isdigit() else None
-    return Held(len(answer.body), hashlib.sha256(answer.body).hexdigest(), number)
+    return ArchiveEntry(len(response.body), hashlib.sha256(response.body).hexdigest(), number)

@@ -2,7 +2,7 @@
 
 It wraps moto, which keeps objects in memory, and adds two guarantees of S3 that moto lacks: writes are atomic, also
 when they are concurrent, and preconditions are enforced. Each change to an object is written to LOG as a line
-(`face.Change`) before it is acknowledged.
+(`ArchiveChange`) before it is acknowledged.
 """
 
 import logging
@@ -20,7 +20,7 @@ from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoReque
 from moto.s3.models import s3_backends
 from werkzeug.serving import make_server
 
-from tracegen.core.cluster import Change
+from tracegen.core.cluster import ArchiveChange
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 
 _VARIABLE: Final = "HTTP_X_AMZ_META_{}"
@@ -92,7 +92,7 @@ class Archive:
             for name in (GENERATION, SHIP)
         )
         if_match = environ.get("HTTP_IF_MATCH")
-        change = Change(
+        change = ArchiveChange(
             time.monotonic(),  # this clock is the machine's, so the harness reads the same one
             key,
             int(generation) if generation.isdigit() else None,

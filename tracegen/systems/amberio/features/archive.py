@@ -10,15 +10,15 @@ from typing import Final
 import msgspec
 
 from impl.model import INLINE_BODY_BYTES_MAX
-from tracegen.core.cluster import Existing
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import versioning, xml
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
-from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
+from tracegen.systems.amberio.workload.prefill import STATE
 
 BUCKET: Final = "/cooling"
 ITERATIONS: Final = 3
@@ -43,7 +43,9 @@ class ArchiveWorkload(FeatureWorkload):
         assert self._cluster.archive is not None, "the workload needs an archive"
         for generation in LEFT_OVER:
             label = {metadata.CLUSTER: CLUSTER_ID, metadata.GENERATION: str(generation), metadata.ETAG: "other"}
-            self._cluster.archive.hold([Existing(_key(f"{BUCKET}/left/{generation}"), b"old", "text/plain")], label)
+            self._cluster.archive.hold(
+                [ExistingObject(_key(f"{BUCKET}/left/{generation}"), b"old", "text/plain")], label
+            )
         wanted = xml(And=xml(Prefix="cold/", ObjectSizeGreaterThan=1))
         rule = xml(Filter=wanted, Status="Enabled", Transition=xml(Days=1, StorageClass="GLACIER"))
         await self.configure(BUCKET)

@@ -10,14 +10,14 @@ from typing import Any, Final
 
 import msgspec
 
-from tracegen.core.cluster import Existing, Response
+from tracegen.core.cluster import ExistingObject, Response
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, expect, send_once, texts, until, xml
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
-from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
+from tracegen.systems.amberio.workload.prefill import STATE
 
 BACK: Final = "operated"
 THROUGH: Final = "written-through"
@@ -40,9 +40,9 @@ class ArchiveOperatorWorkload(FeatureWorkload):
 
     _cluster: SimCluster
 
-    def existing(self) -> Sequence[Existing]:
+    def existing(self) -> Sequence[ExistingObject]:
         """See `FeatureWorkload`."""
-        return [Existing(KEY_PREFIX + path, path.encode(), "text/plain") for path in (*IMPORTED, *LEFT_OUT)]
+        return [ExistingObject(KEY_PREFIX + path, path.encode(), "text/plain") for path in (*IMPORTED, *LEFT_OUT)]
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""

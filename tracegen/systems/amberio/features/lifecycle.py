@@ -5,7 +5,7 @@ from typing import Final
 
 from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
 from tracegen.systems.amberio.scripting import versioning, xml
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.exchange import header
 
 BUCKETS: Final = tuple(f"/expiring-{number}" for number in range(4))
 """Several, so that each node has a part of the work."""

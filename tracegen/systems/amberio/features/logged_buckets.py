@@ -24,9 +24,9 @@ from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 from tracegen.systems.amberio.sim.shared_log import Link, SharedLog
-from tracegen.systems.amberio.workload.existing import STATE
+from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.native import BLOBS
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.prefill import STATE
 
 PLAIN: Final = "logged"
 VERSIONED: Final = "logged-versions"

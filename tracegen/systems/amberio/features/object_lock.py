@@ -7,8 +7,8 @@ from typing import Final
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.features.workload import PAUSE_S, FeatureWorkload
 from tracegen.systems.amberio.scripting import xml
+from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.native import BLOBS
-from tracegen.systems.amberio.workload.shapes import header
 
 LOCKED, BY_DEFAULT = "/locked", "/locked-by-default"
 RETENTION_MS: Final = 1200

@@ -8,10 +8,11 @@ from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import LOSES_COPIES
+from tracegen.runner.scenario_file import SCENARIOS
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
 from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw
-from tracegen.systems.amberio.scenario import SCENARIOS, AmberioScenario, ClusterShape, SizeRange, load
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, SizeRange, load
 
 # -- changes of membership
 # A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is

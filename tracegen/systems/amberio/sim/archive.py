@@ -19,7 +19,7 @@ from impl.archive.s3 import S3Bucket
 from impl.model import PART_BYTES
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.cluster import Change, Crossing, Existing, Held, Outage, Way
+from tracegen.core.cluster import ArchiveChange, ArchiveEntry, ArchiveRoute, ExistingObject, Outage, ProbeResult
 from tracegen.systems.amberio.sim.boto import Fields, Request, SimClient
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket, generation_of, sha256_of
@@ -58,7 +58,7 @@ class Faults:
 
 
 class SimBucket:
-    """The bucket and its faults; see `tracegen.core.cluster.ArchiveBehind`.
+    """The bucket and its faults; see `tracegen.core.cluster.ControlledArchive`.
 
     Requests that were sent more than `request_lifetime_s` ago are refused. `late` counts the requests that are held
     back now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3
@@ -88,7 +88,7 @@ class SimBucket:
         self._draw = draw
         self._fake_bucket = FakeBucket(loop.time, part_bytes)
         self._lifetime_s = request_lifetime_s
-        self._ways = {node: Way() for node in nodes}
+        self._ways = {node: ArchiveRoute() for node in nodes}
         self._left_in_silence: list[_Asked] = []
 
     def access(self, name: str) -> ArchiveBucket:
@@ -98,7 +98,7 @@ class SimBucket:
 
     # -- for the harness
 
-    def hold(self, existing: Sequence[Existing], metadata: Mapping[str, str] | None = None) -> None:
+    def hold(self, existing: Sequence[ExistingObject], metadata: Mapping[str, str] | None = None) -> None:
         """Have these objects from the start, each with this metadata."""
         for each in existing:
             self._fake_bucket.put_object(
@@ -122,7 +122,7 @@ class SimBucket:
         corrupt[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
         self._fake_bucket.objects[key] = (about, bytes(corrupt))
 
-    def way(self, node: str) -> Way:
+    def route(self, node: str) -> ArchiveRoute:
         return self._ways[node]
 
     def end_hanging_requests(self, node: str) -> None:
@@ -131,7 +131,7 @@ class SimBucket:
         for asked in waiting:
             asked.settle(Failure())
 
-    async def try_way(self, node: str, timeout_s: float) -> Crossing:
+    async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
         began_s = self._loop.time()
         result: Literal["answered", "broken", "stalled"]
         try:
@@ -140,11 +140,11 @@ class SimBucket:
             result = "broken" if reply == Failure() else "answered"
         except TimeoutError:
             result = "stalled"
-        return Crossing(result, (self._loop.time() - began_s) * 1000)
+        return ProbeResult(result, (self._loop.time() - began_s) * 1000)
 
-    async def contents(self) -> dict[str, Held]:
+    async def contents(self) -> dict[str, ArchiveEntry]:
         return {
-            key: Held(len(content), sha256_of(content), generation_of(about.metadata))
+            key: ArchiveEntry(len(content), sha256_of(content), generation_of(about.metadata))
             for key, (about, content) in self._fake_bucket.objects.items()
         }
 
@@ -152,7 +152,7 @@ class SimBucket:
         """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
         return digest in self._fake_bucket.digests
 
-    def changes(self) -> Sequence[Change]:
+    def changes(self) -> Sequence[ArchiveChange]:
         return self._fake_bucket.changes
 
     # -- a request in flight

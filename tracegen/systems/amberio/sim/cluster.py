@@ -26,7 +26,7 @@ from impl.storage.sqlite.engine import Sqlite
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork, Way
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.core.cluster import Crossing, Existing, NodeState, Response
+from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
@@ -307,7 +307,7 @@ class SimCluster:
     def client_latency_s(self) -> float:
         return self._draw.uniform(*LATENCY_S)
 
-    async def start(self, existing: Sequence[Existing] = ()) -> None:
+    async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         if self._bucket is not None:
             self._bucket.hold(existing)
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
@@ -443,7 +443,7 @@ class SimCluster:
     def wire(self, source: str, target: str) -> SimWire:
         return SimWire(self.network, source, target)
 
-    async def try_link(self, source: str, target: str, timeout_s: float) -> Crossing:
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
         """Check whether a request gets an answer over a connection that the source opens."""
         began_s = self.loop.time()
         there = self.network.ways[source, target]
@@ -451,8 +451,8 @@ class SimCluster:
             async with asyncio.timeout(timeout_s):
                 is_answered = await self._cross(source, target) and await self._cross(target, source, there)
         except TimeoutError:
-            return Crossing("stalled", timeout_s * 1000)
-        return Crossing("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
+            return ProbeResult("stalled", timeout_s * 1000)
+        return ProbeResult("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
 
     async def _cross(self, source: str, target: str, dialled: Way | None = None) -> bool:
         """Send a probe over a link, or its answer over `dialled`'s connection. Returns False if that breaks."""

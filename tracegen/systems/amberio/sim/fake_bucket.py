@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
 from impl.model import PART_BYTES
-from tracegen.core.cluster import Change
+from tracegen.core.cluster import ArchiveChange
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 
@@ -33,7 +33,7 @@ class FakeBucket:
 
     def __init__(self, now_s: Callable[[], float], part_bytes: int = PART_BYTES) -> None:
         self._part_bytes = part_bytes
-        self.changes: list[Change] = []
+        self.changes: list[ArchiveChange] = []
         self.digests: set[str] = set()
         self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
         self.uploads: dict[str, _Upload] = {}
@@ -131,7 +131,7 @@ class FakeBucket:
         """Log that a write arrived; one without a label is a deletion."""
         metadata = {} if label is None else label.metadata
         self.changes.append(
-            Change(
+            ArchiveChange(
                 self._now_s(),
                 key,
                 generation_of(metadata),

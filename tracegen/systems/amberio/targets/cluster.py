@@ -23,7 +23,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     check_backend(case.backend, scenario)
     if case.backend != "sim":
         asyncio.run(execute_on(case.backend, scenario, case.seed, run_paths, mutants=mutants_here()))
-        verdict = asyncio.run(verify(run_paths)).verdict
+        verdict = asyncio.run(verify(run_paths))
         return RunResult(verdict=verdict, counts={"events": verdict.events})
     try:
         report = simulator.simulate(scenario, case.seed, run_paths, mutants=mutants_here())

@@ -41,7 +41,7 @@ from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.simulator import TIMEOUT_S
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
+from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, BlockLoad, DeviceError, span_of
 
 MANIFEST: Final = "spec/volume/manifest.toml"
 NAME: Final = "disk"
@@ -104,7 +104,7 @@ class _Device:
 
 class _Run:
     def __init__(self, scenario: AmberioScenario, cluster: SimCluster) -> None:
-        self.load = Load(BLOCKS, scenario.seed, RunClock(cluster.loop.time).now_us)
+        self.load = BlockLoad(BLOCKS, scenario.seed, RunClock(cluster.loop.time).now_us)
         self.events: list[bytes] = []
         self.problems: list[str] = []
         self.injected, self.effective = Counter[str](), Counter[str]()

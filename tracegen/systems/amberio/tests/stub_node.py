@@ -23,24 +23,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         if self.path.endswith("/healthz"):
-            self._answer(200, b'{"status":"ok"}')
+            self._respond(200, b'{"status":"ok"}')
         elif "?" in self.path:
-            self._answer(200, b'{"items":[],"next_cursor":null}')
+            self._respond(200, b'{"items":[],"next_cursor":null}')
         else:
-            self._answer(int(os.environ.get("AMBERIO_STUB_READ", "404")), b"{}")
+            self._respond(int(os.environ.get("AMBERIO_STUB_READ", "404")), b"{}")
 
     def do_PUT(self) -> None:
         self.rfile.read(int(self.headers.get("content-length", 0)))
         time.sleep(float(os.environ.get("AMBERIO_STUB_WRITE_S", "0")))
-        self._answer(201, json.dumps({"generation": 1, "etag": "e"}).encode())
+        self._respond(201, json.dumps({"generation": 1, "etag": "e"}).encode())
 
     def do_DELETE(self) -> None:
-        self._answer(404, b"{}")
+        self._respond(404, b"{}")
 
     def log_message(self, format: str, *args: object) -> None:
         pass
 
-    def _answer(self, status: int, body: bytes) -> None:
+    def _respond(self, status: int, body: bytes) -> None:
         self.send_response(status)
         self.send_header("content-length", str(len(body)))
         self.end_headers()

@@ -19,14 +19,14 @@ from tracegen.backends.process import ProcessCluster
 from tracegen.backends.proxy import HOST
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.clients.http import HttpConnection
-from tracegen.core.cluster import WayFaults
+from tracegen.core.cluster import RouteFaults
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.history import Recorder, RunClock
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.inject import inject
 from tracegen.faults.registry import ARCHIVE_NEMESES
 from tracegen.faults.schedule import PlannedFault
-from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
+from tracegen.systems.amberio.archive.s3 import BUCKET, ProxiedArchive
 from tracegen.systems.amberio.scenario import ArchiveShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.tests.stub import stub_cluster
@@ -49,7 +49,7 @@ async def nobody() -> str:
     raise AssertionError("this fault has a target")
 
 
-async def strike(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | None, clock: RunClock) -> Fault:
+async def injected(cluster: Any, nemesis: PlannedFault, root: Path, put: Put | None, clock: RunClock) -> Fault:
     """Inject the fault. If there is a `put`, both nodes write while it lasts."""
     recorder = Recorder(root / "history.ndjson", clock)
 
@@ -87,8 +87,8 @@ class Processes:
         self.runner = runner
 
     @property
-    def archive(self) -> S3Behind:
-        assert isinstance(self.cluster.archive, S3Behind)
+    def archive(self) -> ProxiedArchive:
+        assert isinstance(self.cluster.archive, ProxiedArchive)
         return self.cluster.archive
 
     async def put(self, node: str, key: str) -> None:
@@ -121,27 +121,27 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=name_of)
-def test_a_fault_of_a_nodes_way_is_seen_to_bite_and_heals(
+def test_a_fault_of_a_nodes_way_is_seen_to_take_effect_and_heals(
     fault: PlannedFault, processes: Processes, tmp_path: Path
 ) -> None:
     async def main() -> None:
-        injection = await strike(processes.cluster, fault, tmp_path, processes.put, RunClock())
+        injection = await injected(processes.cluster, fault, tmp_path, processes.put, RunClock())
         assert injection.took_effect, injection.detail
-        assert processes.archive.way("n1").faults == WayFaults(late_s=processes.archive.way("n1").faults.late_s)
-        assert processes.archive.way("n2").done.total() == 0
-        assert (await processes.archive.try_way("n1", 2.0)).result == "answered"
+        assert processes.archive.route("n1").faults == RouteFaults(late_s=processes.archive.route("n1").faults.late_s)
+        assert processes.archive.route("n2").done.total() == 0
+        assert (await processes.archive.probe_route("n1", 2.0)).result == "answered"
 
     processes.runner.run(main())
 
 
 @pytest.mark.parametrize("fault", [FAULTS[0], FAULTS[1], FAULTS[2], FAULTS[-1]], ids=name_of)
-def test_a_fault_that_hits_nothing_is_seen_not_to_bite(
+def test_a_fault_that_hits_nothing_is_seen_not_to_take_effect(
     fault: PlannedFault, processes: Processes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # as if the node bypassed its proxy: the broken route is not the one in use
-    monkeypatch.setattr(processes.archive._proxies["n1"], "way", processes.archive.way("n2"))
+    monkeypatch.setattr(processes.archive._proxies["n1"], "way", processes.archive.route("n2"))
     put = None if fault in BY_COUNT else processes.put
-    injection = processes.runner.run(strike(processes.cluster, fault, tmp_path, put, RunClock()))
+    injection = processes.runner.run(injected(processes.cluster, fault, tmp_path, put, RunClock()))
     assert not injection.took_effect, injection.detail
 
 
@@ -197,10 +197,10 @@ class Simulated:
         except (ArchiveError, TimeoutError):
             pass
 
-    def run(self, story: Coroutine[Any, Any, Any]) -> Any:
+    def run(self, main: Coroutine[Any, Any, Any]) -> Any:
         asyncio.set_event_loop(self.loop)
         try:
-            return self.loop.run_until_complete(story)
+            return self.loop.run_until_complete(main)
         finally:
             asyncio.set_event_loop(None)
 
@@ -213,17 +213,17 @@ def simulated() -> Iterator[Simulated]:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=name_of)
-def test_a_simulated_fault_bites_those_that_it_hits_and_heals(
+def test_a_simulated_fault_affects_those_that_it_hits_and_heals(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
     async def main() -> None:
         clock = RunClock(simulated.loop.time, 0)
-        injection = await strike(simulated, fault, tmp_path, simulated.put, clock)
+        injection = await injected(simulated, fault, tmp_path, simulated.put, clock)
         assert injection.took_effect, injection.detail
-        assert simulated.archive.way("n2").done.total() == 0
-        done = simulated.archive.way("n1").done.total()
+        assert simulated.archive.route("n2").done.total() == 0
+        done = simulated.archive.route("n1").done.total()
         await simulated.put("n1", "after")
-        assert simulated.archive.way("n1").done.total() == done
+        assert simulated.archive.route("n1").done.total() == done
         held = await simulated.archive.contents()
         assert {"n2-0", "n2-1", "n2-2", "after"} <= held.keys()
 
@@ -231,16 +231,16 @@ def test_a_simulated_fault_bites_those_that_it_hits_and_heals(
 
 
 @pytest.mark.parametrize("fault", BY_COUNT, ids=name_of)
-def test_a_simulated_fault_that_no_request_meets_does_not_bite(
+def test_a_simulated_fault_that_no_request_meets_does_not_take_effect(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
     clock = RunClock(simulated.loop.time, 0)
-    assert not simulated.run(strike(simulated, fault, tmp_path, None, clock)).took_effect
+    assert not simulated.run(injected(simulated, fault, tmp_path, None, clock)).took_effect
 
 
 def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_by_then(simulated: Simulated) -> None:
     async def main() -> None:
-        way = simulated.archive.way("n1")
+        way = simulated.archive.route("n1")
         for late_s, kept in ((1.0, "n1"), (30.0, "n2")):
             way.faults.late, way.faults.late_s = 1.0, late_s
             await simulated.put("n1", "key", b"n1")
@@ -257,10 +257,10 @@ def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_b
 
 def test_requests_left_without_an_answer_end_with_the_fault(simulated: Simulated) -> None:
     async def main() -> None:
-        simulated.archive.way("n1").faults.outage = "silent"
-        asked = asyncio.ensure_future(simulated.archive.try_way("n1", 60.0))
+        simulated.archive.route("n1").faults.outage = "silent"
+        asked = asyncio.ensure_future(simulated.archive.probe_route("n1", 60.0))
         await asyncio.sleep(1.0)
-        simulated.archive.way("n1").faults.outage = None
+        simulated.archive.route("n1").faults.outage = None
         simulated.archive.end_hanging_requests("n1")
         crossing = await asked
         assert crossing.result == "broken" and crossing.took_ms < 1500

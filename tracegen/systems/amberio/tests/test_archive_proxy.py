@@ -16,9 +16,9 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.tests.waiting import until
-from tracegen.core.cluster import Held, WayFaults
+from tracegen.core.cluster import ArchiveEntry, RouteFaults
 from tracegen.core.errors import HarnessError
-from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, process_server
+from tracegen.systems.amberio.archive.s3 import BUCKET, ProxiedArchive, process_server
 
 pytestmark = pytest.mark.gate
 
@@ -29,14 +29,14 @@ KEY = "cluster/a/b c"
 class World:
     """One archive for all tests of this file, a client for each of two nodes, and the event loop of the proxies."""
 
-    def __init__(self, archive: S3Behind, runner: asyncio.Runner) -> None:
+    def __init__(self, archive: ProxiedArchive, runner: asyncio.Runner) -> None:
         self.archive = archive
         self._runner = runner
         self._threads = ThreadPoolExecutor(8)
         self._clients = {node: _client(archive, node) for node in ("n1", "n2")}
 
-    def run(self, story: Any) -> Any:
-        return self._runner.run(asyncio.wait_for(story, WAIT_S))
+    def run(self, main: Any) -> Any:
+        return self._runner.run(asyncio.wait_for(main, WAIT_S))
 
     async def ask(self, node: str, operation: str, **given: Any) -> Any:
         call = getattr(self._clients[node], operation)
@@ -78,10 +78,10 @@ class World:
             await is_due.wait()
             holding.cancel()
 
-        proxy.way.faults = WayFaults(late=1.0, late_s=3600.0)
+        proxy.way.faults = RouteFaults(late=1.0, late_s=3600.0)
         with patch.object(proxy, "_hold_back", hold_back_until_due):
             await self.put_unanswered(body, **given)
-        proxy.way.faults = WayFaults()
+        proxy.way.faults = RouteFaults()
         try:
             yield
             assert self.archive.late == 1
@@ -91,13 +91,13 @@ class World:
 
     def heal(self) -> None:
         for node in ("n1", "n2"):
-            self.archive.way(node).faults = WayFaults()
-            self.archive.way(node).done.clear()
+            self.archive.route(node).faults = RouteFaults()
+            self.archive.route(node).done.clear()
             self.archive._proxies[node]._draw = random.Random(node)  # keeps tests independent of their order
             self.archive.end_hanging_requests(node)
 
 
-def _client(archive: S3Behind, node: str) -> Any:
+def _client(archive: ProxiedArchive, node: str) -> Any:
     place: Any = archive.place(node)["s3"]
     keys: Any = place["credentials"]
     times = Config(read_timeout=WAIT_S, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"})
@@ -115,7 +115,7 @@ def _client(archive: S3Behind, node: str) -> Any:
 def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     root = tmp_path_factory.mktemp("archive")
     log = root / "archive.log"
-    archive = S3Behind(("n1", "n2"), process_server(log), log, root / "archive.ndjson", WAIT_S)
+    archive = ProxiedArchive(("n1", "n2"), process_server(log), log, root / "archive.ndjson", WAIT_S)
     with asyncio.Runner() as runner:
         runner.run(archive.start())
         try:
@@ -133,14 +133,14 @@ def world(started: World) -> Iterator[World]:
 
 
 def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: World) -> None:
-    async def story() -> None:
+    async def main() -> None:
         began_s = asyncio.get_running_loop().time()
         await world.put("n1", b"x" * 100_000, generation=7)
         assert await world.body("n2") == b"x" * 100_000
         head = await world.ask("n2", "head_object", Key=KEY)
         assert (head["ContentLength"], head["Metadata"]) == (100_000, {"amberio-generation": "7"})
         held = await world.archive.contents()
-        assert held[KEY] == Held(100_000, hashlib.sha256(b"x" * 100_000).hexdigest(), 7)
+        assert held[KEY] == ArchiveEntry(100_000, hashlib.sha256(b"x" * 100_000).hexdigest(), 7)
         await world.ask("n1", "delete_object", Key=KEY)
         assert KEY not in await world.archive.contents()
         changes = [(change.key, change.generation, change.is_there) for change in world.archive.changes()[-2:]]
@@ -148,7 +148,7 @@ def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: W
         now_s = asyncio.get_running_loop().time()
         assert all(began_s <= change.at_s <= now_s for change in world.archive.changes()[-2:])
 
-    world.run(story())
+    world.run(main())
 
 
 def test_an_upload_in_parts_is_one_change_with_its_generation_and_keeps_its_precondition(world: World) -> None:
@@ -161,7 +161,7 @@ def test_an_upload_in_parts_is_one_change_with_its_generation_and_keeps_its_prec
             "n1", "complete_multipart_upload", Key=KEY, UploadId=begun["UploadId"], MultipartUpload=parts, **condition
         )
 
-    async def story() -> None:
+    async def main() -> None:
         before = len(world.archive.changes())
         await upload(4, IfNoneMatch="*")
         (change,) = world.archive.changes()[before:]
@@ -172,69 +172,69 @@ def test_an_upload_in_parts_is_one_change_with_its_generation_and_keeps_its_prec
             await upload(5, IfMatch='"another"')
         assert [change.is_refused for change in world.archive.changes()[before:]] == [False, True, True]
 
-    world.run(story())
+    world.run(main())
 
 
 @pytest.mark.parametrize(("outage", "seen"), [("refuses", "broken"), ("silent", "stalled")])
 def test_during_an_outage_nothing_arrives_and_after_it_everything_does(world: World, outage: Any, seen: str) -> None:
-    async def story() -> None:
+    async def main() -> None:
         await world.put("n1", b"before")
-        world.archive.way("n1").faults.outage = outage
+        world.archive.route("n1").faults.outage = outage
         await world.put_unanswered(b"meanwhile")
-        assert (await world.archive.try_way("n1", 0.1 if seen == "stalled" else WAIT_S)).result == seen
+        assert (await world.archive.probe_route("n1", 0.1 if seen == "stalled" else WAIT_S)).result == seen
         assert await world.body("n2") == b"before"
-        assert (await world.archive.try_way("n2", WAIT_S)).result == "answered"
+        assert (await world.archive.probe_route("n2", WAIT_S)).result == "answered"
         world.heal()
         await world.put("n1", b"after")
         assert await world.body("n2") == b"after"
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_request_that_waits_in_a_silent_outage_ends_with_it(world: World) -> None:
-    async def story() -> None:
+    async def main() -> None:
         await until(lambda: not world.is_hanging())
-        world.archive.way("n1").faults.outage = "silent"
-        asked = asyncio.create_task(world.archive.try_way("n1", WAIT_S))
+        world.archive.route("n1").faults.outage = "silent"
+        asked = asyncio.create_task(world.archive.probe_route("n1", WAIT_S))
         await until(world.is_hanging)
         world.heal()
         assert (await asked).result == "broken"
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_slow_way_takes_as_long_as_it_should_and_throttling_does_nothing(world: World) -> None:
-    async def story() -> None:
-        way = world.archive.way("n1")
+    async def main() -> None:
+        way = world.archive.route("n1")
         way.faults.slow_s = 0.15
-        crossing = await world.archive.try_way("n1", WAIT_S)
+        crossing = await world.archive.probe_route("n1", WAIT_S)
         assert crossing.result == "answered" and crossing.took_ms >= 150
-        way.faults = WayFaults(throttle=1.0)
+        way.faults = RouteFaults(throttle=1.0)
         with pytest.raises(ClientError, match="SlowDown"):
             await world.put("n1", b"no")
         assert await world.body() is None
         assert way.done["throttle"] == 1
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_write_whose_answer_is_lost_is_done(world: World) -> None:
-    async def story() -> None:
-        way = world.archive.way("n1")
+    async def main() -> None:
+        way = world.archive.route("n1")
         way.faults.lose = 1.0
         for number in range(4):  # some connections break, the others stay silent
             await world.put_unanswered(b"%d" % number)
             assert await world.body() == b"%d" % number
         assert way.done["lose"] == 4
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_request_whose_answer_is_lost_fails_when_the_fault_ends(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story() -> None:
-        way = world.archive.way("n1")
+    async def main() -> None:
+        way = world.archive.route("n1")
         proxy = world.archive._proxies["n1"]
         ask = proxy._ask
 
@@ -247,14 +247,14 @@ def test_a_request_whose_answer_is_lost_fails_when_the_fault_ends(
         monkeypatch.setattr(proxy, "_ask", ask_until_healed)
         for _ in range(6):
             way.faults.lose = 1.0
-            assert (await world.archive.try_way("n1", WAIT_S)).result == "broken"
+            assert (await world.archive.probe_route("n1", WAIT_S)).result == "broken"
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_connection_that_is_cut_leaves_all_of_a_write_or_nothing(world: World) -> None:
-    async def story() -> None:
-        world.archive.way("n1").faults.cut = 1.0
+    async def main() -> None:
+        world.archive.route("n1").faults.cut = 1.0
         left = []
         for number in range(8):
             with pytest.raises(BotoCoreError):
@@ -264,39 +264,39 @@ def test_a_connection_that_is_cut_leaves_all_of_a_write_or_nothing(world: World)
         assert set(left) <= {None, *bodies}
         assert {left[at] == body for at, body in enumerate(bodies)} == {True, False}
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_read_that_is_cut_never_passes_for_a_whole_one(world: World) -> None:
-    async def story() -> None:
+    async def main() -> None:
         await world.put("n1", b"body" * 50_000)
-        world.archive.way("n1").faults.cut = 1.0
+        world.archive.route("n1").faults.cut = 1.0
         for _ in range(4):
             with pytest.raises(BotoCoreError):
                 await world.body("n1")
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_late_write_arrives_after_a_later_one(world: World) -> None:
-    async def story() -> None:
+    async def main() -> None:
         async with world.late_put(b"old", generation=1):
             await world.put("n1", b"new", generation=2)
             assert await world.body() == b"new"
         assert await world.body() == b"old"
         assert [change.generation for change in world.archive.changes()[-2:]] == [2, 1]
 
-    world.run(story())
+    world.run(main())
 
 
 def test_a_late_write_with_a_condition_does_not_undo_a_later_one(world: World) -> None:
-    async def story() -> None:
+    async def main() -> None:
         first = await world.put("n1", b"first")
         async with world.late_put(b"old", IfMatch=first["ETag"]):
             await world.put("n1", b"new", IfMatch=first["ETag"])
         assert await world.body() == b"new"
 
-    world.run(story())
+    world.run(main())
 
 
 def test_what_was_signed_too_long_ago_is_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -312,13 +312,13 @@ def test_an_archive_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pyte
     (tmp_path / "moto" / "__init__.py").write_text("raise ImportError('no moto here')")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     log = tmp_path / "log"
-    archive = S3Behind(("n1",), process_server(log), log, tmp_path / "changes", 5.0)
+    archive = ProxiedArchive(("n1",), process_server(log), log, tmp_path / "changes", 5.0)
 
-    async def story() -> None:
+    async def main() -> None:
         try:
             await archive.start()
         finally:
             await archive.stop()
 
     with pytest.raises(HarnessError, match=r"(?s)exit code 1\n.*no moto here"):
-        asyncio.run(story())
+        asyncio.run(main())

@@ -15,12 +15,11 @@ from tracegen.faults.timetable import Timetable
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import LoadShape
 from tracegen.systems.amberio.workload.api import Api
-from tracegen.systems.amberio.workload.asked import Version
-from tracegen.systems.amberio.workload.client import Client, Shared
-from tracegen.systems.amberio.workload.mix import Script
+from tracegen.systems.amberio.workload.client import ObjectClient, Shared
+from tracegen.systems.amberio.workload.exchange import Version
+from tracegen.systems.amberio.workload.mix import Script, as_listed
 from tracegen.systems.amberio.workload.native import Native
-from tracegen.systems.amberio.workload.pace import as_listed
-from tracegen.systems.amberio.workload.reads import ObjectRecorder
+from tracegen.systems.amberio.workload.recording import ObjectRecorder
 from tracegen.systems.amberio.workload.s3 import S3
 
 APPLIED = Response(200, {}, b'{"generation":2}')
@@ -59,7 +58,7 @@ def written_down(
 ) -> tuple[str, int | None]:
     """The outcome and the generation in the history."""
 
-    async def story() -> None:
+    async def main() -> None:
         recorder = Recorder(room / "history.ndjson", RunClock())
         shared = Shared(
             1,
@@ -72,10 +71,10 @@ def written_down(
         )
         shared.versions["x/k"].append(Version(1, "c/0"))
         operation = Listed(0.0, "c", "n1", kind, "k", then=("n2",), made_by="c/0")
-        await Client("c", "n1", shared, Script([operation], "x/")).run(1 << 60, as_listed(Timetable()))
+        await ObjectClient("c", "n1", shared, Script([operation], "x/")).run(1 << 60, as_listed(Timetable()))
         recorder.close()
 
-    asyncio.run(story())
+    asyncio.run(main())
     (operation,) = read_operations(room)
     return operation.outcome, operation.generation
 
@@ -94,7 +93,7 @@ def written_down(
         ("put", [None, None], ("unknown", None)),
     ],
 )
-def test_a_write_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
+def test_a_write_is_resolved_only_by_an_answer_that_no_late_attempt_can_belie(
     kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
     assert written_down(kind, answers, tmp_path) == outcome
@@ -115,7 +114,7 @@ def test_a_write_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
         ("enabled", "multipart", [STARTED, MADE, None, None], ("unknown", None)),
     ],
 )
-def test_a_write_by_s3_is_settled_only_by_an_answer_that_no_late_attempt_can_belie(
+def test_a_write_by_s3_is_resolved_only_by_an_answer_that_no_late_attempt_can_belie(
     versioning: str, kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
     assert written_down(kind, answers, tmp_path, S3("x", versioning)) == outcome

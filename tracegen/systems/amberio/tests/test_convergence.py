@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.systems.amberio.convergence import IN_HEAD_BYTES_MAX, Held
+from tracegen.systems.amberio.audits import IN_HEAD_BYTES_MAX, ReplicaHeads
 
 NODES = ("n1", "n2", "n3")
 DIGEST = "ab" * 32
@@ -17,14 +17,14 @@ def accepted(generation: int, etag: str = "e") -> dict[str, Any]:
     return {"event": "Accept", "path": "k", "generation": generation, "etag": etag, "versions": [generation]}
 
 
-def held(root: Path, *last: dict[str, Any]) -> Held:
+def held(root: Path, *last: dict[str, Any]) -> ReplicaHeads:
     """What replicas hold after they have all accepted generation 1, and then each its own `last` event."""
     for node, event in zip(NODES, last, strict=True):
         events = [{"event": "Read", "path": "k", "generation": 0, "replicas": NODES}, accepted(1), event]
         file = root / "traces" / f"{node}.1.ndjson"
         file.parent.mkdir(exist_ok=True)
         file.write_text("".join(json.dumps(line, separators=(",", ":")) + "\n" for line in events))
-    found = Held(root / "traces")
+    found = ReplicaHeads(root / "traces")
     found.read_on()
     return found
 

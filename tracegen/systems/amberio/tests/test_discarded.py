@@ -1,11 +1,11 @@
-"""A node may begin a new life only if a fault has taken its disk."""
+"""A node may begin a new disk generation only if a fault has taken its disk."""
 
 from pathlib import Path
 
 import pytest
 
 from checker.history import Fault
-from tracegen.systems.amberio.discarded import TAKES_DISKS, discarded
+from tracegen.systems.amberio.audits import TAKES_DISKS, discarded
 
 
 def injection(nemesis: str, node: str) -> Fault:

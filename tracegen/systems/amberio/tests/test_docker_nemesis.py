@@ -40,10 +40,10 @@ class World:
         self._runner = runner
         self._root = root
 
-    def strike(self, fault: PlannedFault) -> Fault:
-        return self._runner.run(self._strike(fault))
+    def injected(self, fault: PlannedFault) -> Fault:
+        return self._runner.run(self._injected(fault))
 
-    async def _strike(self, fault: PlannedFault) -> Fault:
+    async def _injected(self, fault: PlannedFault) -> Fault:
         recorder = Recorder(self._root / "history.ndjson", RunClock())
         injection, problem = await inject(fault, self.cluster, recorder, _nobody)
         recorder.close()
@@ -56,7 +56,7 @@ class World:
     async def _is_well(self) -> bool:
         nodes = self.cluster.nodes
         pairs = [(a, b) for a in nodes for b in nodes if a != b]
-        crossings = [await self.cluster.try_link(*pair, CALM_S) for pair in pairs]
+        crossings = [await self.cluster.probe_link(*pair, CALM_S) for pair in pairs]
         return all(crossing.result == "answered" for crossing in crossings) and not self.cluster.unexpected_deaths()
 
 
@@ -109,15 +109,15 @@ FAULTS = [
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: f"{fault.spec.nemesis}-{fault.spec.how}-{fault.spec.shape}")
-def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, filtered: World) -> None:
-    injection = filtered.strike(fault)
+def test_a_fault_is_seen_to_take_effect_and_heals(fault: PlannedFault, filtered: World) -> None:
+    injection = filtered.injected(fault)
     assert injection.took_effect, injection.detail
     assert filtered.is_well()
 
 
 @pytest.mark.parametrize("fault", [planned("delay", delay_ms=60.0), planned("drop")], ids=["delay", "drop"])
 def test_what_a_packet_filter_cannot_do_the_proxies_do(fault: PlannedFault, proxied: World) -> None:
-    injection = proxied.strike(fault)
+    injection = proxied.injected(fault)
     assert injection.took_effect, injection.detail
     assert proxied.is_well()
     assert proxied.cluster.versions()["links"] == "the harness's proxies"
@@ -130,10 +130,10 @@ def powered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 def test_a_machine_that_loses_its_power_comes_back_with_what_was_synced(powered: World) -> None:
-    injection = powered.strike(planned("power_cut"))
+    injection = powered.injected(planned("power_cut"))
     assert injection.took_effect, injection.detail
     assert powered.is_well()
-    assert Path(powered._root / "platters" / "n1").is_dir()
+    assert Path(powered._root / "backing_stores" / "n1").is_dir()
 
 
 def nothing(*_: object) -> None:
@@ -152,23 +152,23 @@ def nothing(*_: object) -> None:
     ],
     ids=["partition-reset", "partition-stall", "one_way", "loss", "disk_full", "clock_jump"],
 )
-def test_a_fault_that_does_nothing_is_seen_not_to_bite(
+def test_a_fault_that_does_nothing_is_seen_not_to_take_effect(
     fault: PlannedFault, power: tuple[type, str], filtered: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(*power, nothing)
-    assert not filtered.strike(fault).took_effect
+    assert not filtered.injected(fault).took_effect
 
 
 def test_a_node_that_was_cut_off_and_is_killed_comes_back_cut_off(filtered: World) -> None:
-    async def story(cluster: MachineCluster) -> None:
+    async def main(cluster: MachineCluster) -> None:
         cluster.wire("n1", "n2").cut()
         await cluster.kill("n1")
         await cluster.start_node("n1")
-        assert (await cluster.try_link("n1", "n2", 0.5)).result == "broken"
-        assert (await cluster.try_link("n1", "n3", CALM_S)).result == "answered"
+        assert (await cluster.probe_link("n1", "n2", 0.5)).result == "broken"
+        assert (await cluster.probe_link("n1", "n3", CALM_S)).result == "answered"
         cluster.wire("n1", "n2").open()
 
-    filtered._runner.run(story(filtered.cluster))
+    filtered._runner.run(main(filtered.cluster))
     assert filtered.is_well()
 
 

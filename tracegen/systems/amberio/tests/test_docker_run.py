@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from integration.support.cluster import wait_until
-from tracegen.backends.docker.engine import HARNESS, RUN, Mark, connect, left_by
+from tracegen.backends.docker.engine import HARNESS, RUN, RunLabel, connect, left_by
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
@@ -34,20 +34,20 @@ def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_not
     scenario = scenarios.find("archive-partition-and-kill")
     run_paths = RunPaths(tmp_path / "run")
 
-    async def story() -> None:
+    async def main() -> None:
         report = await execute_on("docker", scenario, 1, run_paths)
         assert (report.adequate, report.problems) == (True, []), report
         assert report.backend == "docker"
         assert report.versions["image"].startswith("sha256:")
-        checked = await verify(run_paths)
-        assert checked.verdict.status == "accepted", checked.text
+        verdict = await verify(run_paths)
+        assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)
 
-    asyncio.run(story())
+    asyncio.run(main())
     faults = read_faults(run_paths)
     assert [fault.kind for fault in faults] == ["partition", "kill"]
     assert "n1>n2 broken" in faults[0].detail
     assert all('"event":"serving"' in run_paths.log(node).read_text() for node in report_nodes(run_paths))
-    assert left_by(connect(), harness=Mark().harness).count == 0
+    assert left_by(connect(), harness=RunLabel().harness).count == 0
 
 
 def report_nodes(run_paths: RunPaths) -> list[str]:

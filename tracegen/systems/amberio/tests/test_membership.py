@@ -39,8 +39,8 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
     report = asyncio.run(execute_on(backend, busier, 1, run_paths))
     assert report.problems == []
     assert any(b'"event":"Copy"' in file.read_bytes() for file in run_paths.traces.glob("n4.*"))
-    checked = asyncio.run(verify(run_paths, "--jvms=1"))
-    assert checked.verdict.status == "accepted", checked.text
+    verdict = asyncio.run(verify(run_paths, "--jvms=1"))
+    assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)
 
 
 @pytest.mark.deep
@@ -48,13 +48,13 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
 def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
     outcome = run_case(Case(1, scenario="members-swapped"), tmp_path, mutants, keep=True)
-    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
-    assert (checked.verdict.status, bool(refusals_of(checked.verdict))) == (status, bool(mutants)), checked.text
+    verdict = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    assert (verdict.status, bool(refusals_of(verdict))) == (status, bool(mutants)), (verdict.reasons, verdict.anomalies)
 
 
 @pytest.mark.deep
 def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
     """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
     outcome = run_case(Case(1, scenario="members-rolling"), tmp_path, keep=True)
-    checked = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
-    assert checked.verdict.status == "accepted", checked.text
+    verdict = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)

@@ -33,7 +33,7 @@ def planned(nemesis: str, **more: Any) -> PlannedFault:
     return PlannedFault(f"{nemesis}-1", spec, ("n1",), links(spec, ("n1",), NODES), 0.0, spec.for_s, "seed")
 
 
-async def strike(
+async def injected(
     cluster: ProcessCluster,
     fault: PlannedFault,
     root: Path,
@@ -50,7 +50,7 @@ async def strike(
 
 
 async def all_is_well(cluster: ProcessCluster) -> bool:
-    crossings = [await cluster.try_link(*link, 2.0) for link in (("n1", "n2"), ("n2", "n1"))]
+    crossings = [await cluster.probe_link(*link, 2.0) for link in (("n1", "n2"), ("n2", "n1"))]
     return all(crossing.result == "answered" for crossing in crossings)
 
 
@@ -76,10 +76,10 @@ async def open_connections(cluster: ProcessCluster) -> None:
     ],
     ids=lambda fault: f"{fault.spec.nemesis}-{fault.spec.how}-{fault.spec.direction}",
 )
-def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, tmp_path: Path) -> None:
+def test_a_fault_is_seen_to_take_effect_and_heals(fault: PlannedFault, tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            injection = await strike(cluster, fault, tmp_path)
+            injection = await injected(cluster, fault, tmp_path)
             assert injection.took_effect, injection.detail
             assert (injection.end_us or 0) - injection.start_us >= fault.spec.for_s * 0.9e6
             assert await all_is_well(cluster)
@@ -90,17 +90,17 @@ def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, tmp_path: Path) 
 def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            injection = await strike(cluster, planned("drop"), tmp_path, open_connections)
+            injection = await injected(cluster, planned("drop"), tmp_path, open_connections)
             assert injection.took_effect, injection.detail
             assert injection.detail.startswith("1 connections of nodes reset")
 
     run_in_idle_time(main())
 
 
-def test_dropping_connections_where_there_are_none_does_not_bite(tmp_path: Path) -> None:
+def test_dropping_connections_where_there_are_none_does_not_take_effect(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            assert not (await strike(cluster, planned("drop"), tmp_path)).took_effect
+            assert not (await injected(cluster, planned("drop"), tmp_path)).took_effect
 
     run_in_idle_time(main())
 
@@ -137,12 +137,12 @@ async def nothing(cluster: ProcessCluster) -> None:
     ],
     ids=lambda value: value.spec.nemesis if isinstance(value, PlannedFault) else value.__name__,
 )
-def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_bite(
+def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_take_effect(
     fault: PlannedFault, meanwhile: Callable[[ProcessCluster], Coroutine[Any, Any, None]], tmp_path: Path
 ) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            assert not (await strike(cluster, fault, tmp_path, meanwhile)).took_effect
+            assert not (await injected(cluster, fault, tmp_path, meanwhile)).took_effect
 
     run_in_idle_time(main())
 
@@ -151,25 +151,25 @@ def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> No
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
-            injection = await strike(cluster, planned("partition", how="reset"), tmp_path)
+            injection = await injected(cluster, planned("partition", how="reset"), tmp_path)
             assert not injection.took_effect
             assert "not every node runs" in injection.detail
 
     run_in_idle_time(main())
 
 
-def test_a_kill_of_a_node_that_is_gone_does_not_bite(tmp_path: Path) -> None:
+def test_a_kill_of_a_node_that_is_gone_does_not_take_effect(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")
-            injection = await strike(cluster, planned("kill"), tmp_path)
+            injection = await injected(cluster, planned("kill"), tmp_path)
             assert not injection.took_effect
             assert "n1 is gone" in injection.detail
 
     run_in_idle_time(main())
 
 
-def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
+def test_a_fault_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             recorder = Recorder(tmp_path / "history.ndjson", RunClock(asyncio.get_running_loop().time, 0))

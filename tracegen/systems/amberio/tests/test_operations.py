@@ -1,4 +1,4 @@
-"""Listed operations: all errors in a bad list are reported, and a good one is carried out in order and on time."""
+"""Listed operations: all errors in a bad list are reported, and a good one is executed in order and on time."""
 
 import tomllib
 from pathlib import Path
@@ -92,7 +92,7 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
 
 @pytest.mark.sampled(12)
 @pytest.mark.parametrize(("api", "kind"), [(api, kind) for api, kinds in KINDS_OF.items() for kind in kinds])
-def test_every_kind_can_be_listed_and_an_honest_cluster_answers_it_well(api: str, kind: str, tmp_path: Path) -> None:
+def test_every_kind_can_be_listed_and_a_correct_cluster_answers_it_well(api: str, kind: str, tmp_path: Path) -> None:
     again = ", again = 1" if kind in REPLAYS else ""
     key = "" if kind in LISTS else ', key = "k"'
     source = ', source = "k"' if kind in COPIES else ""

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.systems.amberio.workload.parts import cut
+from tracegen.systems.amberio.workload.s3 import cut
 
 pytestmark = pytest.mark.gate
 

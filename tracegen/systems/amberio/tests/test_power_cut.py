@@ -1,4 +1,4 @@
-"""Power cuts of real processes: the honest server keeps what it acknowledged, and a mutant without syncs is caught."""
+"""Power cuts of real processes: the server keeps what it acknowledged, and a mutant without syncs is caught."""
 
 import asyncio
 import os
@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from checker.tests.support import problems_of, refusals_of
+from checker.verdict import Verdict
 from tracegen.backends.disk.power import PoweredDisk
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import Checked, verify
+from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.system import execute_on
@@ -21,7 +22,7 @@ pytestmark = pytest.mark.deep
 @pytest.fixture(autouse=True)
 def fuse(tmp_path: Path) -> None:
     """Skip the tests, with the reason, where FUSE is not available."""
-    disk = PoweredDisk(tmp_path / "platter", tmp_path / "mount", tmp_path / "log")
+    disk = PoweredDisk(tmp_path / "backing store", tmp_path / "mount", tmp_path / "log")
 
     async def try_it() -> None:
         try:
@@ -35,27 +36,25 @@ def fuse(tmp_path: Path) -> None:
         pytest.skip(str(error))
 
 
-def judged(run_paths: RunPaths, mutants: list[str]) -> tuple[RunReport, Checked]:
-    async def story() -> tuple[RunReport, Checked]:
+def checked(run_paths: RunPaths, mutants: list[str]) -> tuple[RunReport, Verdict]:
+    async def main() -> tuple[RunReport, Verdict]:
         scenario = scenarios.find("mutant-skip-fsync")
         return await execute_on("process", scenario, 1, run_paths, mutants=mutants), await verify(run_paths)
 
-    return asyncio.run(story())
+    return asyncio.run(main())
 
 
-def test_the_honest_server_loses_nothing_with_its_power(tmp_path: Path) -> None:
+def test_the_unmutated_server_loses_nothing_with_its_power(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
-    report, checked = judged(run_paths, [])
+    report, verdict = checked(run_paths, [])
     assert (report.inadequate, report.problems) == ([], [])
-    assert checked.verdict.status == "accepted", checked.text
+    assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)
     assert not any(os.path.ismount(run_paths.disks / node) for node in report.nodes)
-    assert not run_paths.disks.exists() and not run_paths.platters.exists()
+    assert not run_paths.disks.exists() and not run_paths.backing_stores.exists()
 
 
 def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
     """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
-    _, checked = judged(RunPaths(tmp_path / "run"), ["skip-fsync"])
-    assert checked.verdict.status == "refused"
-    assert refusals_of(checked.verdict) or any(
-        "gave up what its disk held" in each for each in problems_of(checked.verdict)
-    )
+    _, verdict = checked(RunPaths(tmp_path / "run"), ["skip-fsync"])
+    assert verdict.status == "refused"
+    assert refusals_of(verdict) or any("gave up what its disk held" in each for each in problems_of(verdict))

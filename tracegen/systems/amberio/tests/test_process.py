@@ -38,10 +38,10 @@ def test_a_node_can_be_killed_and_comes_back_on_its_own_port(tmp_path: Path) -> 
             assert cluster.state("n1") == "running"
             assert await cluster.kill("n1") == -signal.SIGKILL
             assert cluster.state("n1") == "gone"
-            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "broken"
+            assert (await cluster.probe_link("n2", "n1", WAIT_S)).result == "broken"
             assert cluster.unexpected_deaths() == []
             await cluster.start_node("n1")
-            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
+            assert (await cluster.probe_link("n2", "n1", WAIT_S)).result == "answered"
 
     asyncio.run(main())
 
@@ -51,9 +51,9 @@ def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> Non
         async with stub_cluster(tmp_path) as cluster:
             cluster.pause("n1")
             await until(lambda: cluster.state("n1") == "paused")
-            assert (await cluster.try_link("n2", "n1", 0.15)).result == "stalled"
+            assert (await cluster.probe_link("n2", "n1", 0.15)).result == "stalled"
             cluster.resume("n1")
-            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
+            assert (await cluster.probe_link("n2", "n1", WAIT_S)).result == "answered"
 
     asyncio.run(main())
 

@@ -1,4 +1,4 @@
-"""Amberio through the interface for any system: its history is judged as a black box, and its traces by TLC."""
+"""Amberio through the interface for any system: its history is checked as a black box, and its traces by TLC."""
 
 from pathlib import Path
 

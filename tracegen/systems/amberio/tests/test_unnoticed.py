@@ -8,10 +8,10 @@ from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.audits import noticed
 from tracegen.systems.amberio.generator.extensions import HANGING_EVERY, hanging
 from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.targets.case import Case
-from tracegen.systems.amberio.unnoticed import noticed
 
 pytestmark = pytest.mark.gate
 

@@ -1,1 +1,1 @@
-"""The clients: their operations (mix), connections, APIs (native, s3), state (client), and the final reads (final)."""
+"""Amberio's clients: their operations (mix), APIs (native, s3), state (client), and the final reads (final)."""

@@ -6,10 +6,9 @@ from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection
 from tracegen.core.errors import importing
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.workload.asked import Read, Write
+from tracegen.systems.amberio.workload.exchange import Read, Result, Write
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3
-from tracegen.systems.amberio.workload.shapes import Result
 
 
 class Api(Protocol):

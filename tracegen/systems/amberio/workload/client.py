@@ -1,4 +1,4 @@
-"""A client: draws an operation, carries it out with retries, records it, and repeats until the load is over."""
+"""A client: draws an operation, executes it with retries, records it, and repeats until the load is over."""
 
 import hashlib
 import random
@@ -15,16 +15,20 @@ from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.operations import CONDITION_OF, LISTS
 from tracegen.systems.amberio.scenario import LoadShape
 from tracegen.systems.amberio.workload.api import Api
-from tracegen.systems.amberio.workload.asked import NULL, Read, Version, Write
-from tracegen.systems.amberio.workload.bodies import body
-from tracegen.systems.amberio.workload.mix import Intention, Mix, Source
-from tracegen.systems.amberio.workload.named import Named, request_id
+from tracegen.systems.amberio.workload.exchange import (
+    NULL,
+    NULL_VERSION,
+    Condition,
+    Read,
+    Result,
+    TaggedConnection,
+    Version,
+    Write,
+    request_id,
+)
+from tracegen.systems.amberio.workload.mix import Intention, Mix, OperationSource, Pace, body
 from tracegen.systems.amberio.workload.native import Native
-from tracegen.systems.amberio.workload.pace import Pace
-from tracegen.systems.amberio.workload.reads import ObjectRecorder, execute
-from tracegen.systems.amberio.workload.sent import MAKES_VERSION, SentWrite
-from tracegen.systems.amberio.workload.shapes import NULL_VERSION, Condition, Result
-from tracegen.systems.amberio.workload.window import Window
+from tracegen.systems.amberio.workload.recording import MAKES_VERSION, ObjectRecorder, SentWrite, Window, execute_read
 
 SHUN_S: Final = 1.0  # how long a client avoids a node that did not answer
 REPLAYS_KEPT: Final = 32
@@ -62,7 +66,7 @@ class Shared:
     etags: dict[str, str] = field(default_factory=dict)
     generations: dict[str, int] = field(default_factory=dict)
     bodies: dict[str, tuple[str, int, int]] = field(default_factory=dict)
-    """etag -> client, operation and size of the body with it; see bodies.py."""
+    """etag -> client, operation and size of the body with it; see mix.py."""
     versions: defaultdict[str, deque[Version]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=VERSIONS_KEPT))
     )
@@ -75,15 +79,15 @@ class Shared:
             self.unexpected[line] += 1
 
 
-class Client:
+class ObjectClient:
     """A sequential client, whose own node is `home`. It follows `script`, or draws its operations."""
 
-    def __init__(self, name: str, home: str, shared: Shared, script: Source | None = None) -> None:
+    def __init__(self, name: str, home: str, shared: Shared, script: OperationSource | None = None) -> None:
         self._name = name
         self._home = home
         self._shared = shared
         self._draw = random.Random(f"{shared.seed}/client/{name}")
-        self._source: Source = script or Mix(shared.workload, shared.keys, self._draw)
+        self._source: OperationSource = script or Mix(shared.workload, shared.keys, self._draw)
         self._connections: dict[str, Connection] = {}
         self._shunned_until_us: dict[str, int] = {}
         self._finished: deque[Write] = deque(maxlen=REPLAYS_KEPT)
@@ -92,7 +96,7 @@ class Client:
         self._count = 0
 
     async def run(self, until_us: int, pace: Pace, is_extended: Callable[[], bool] = lambda: False) -> None:
-        """Carry out operations until none are left, or the load ends: at `until_us`, unless it is extended."""
+        """Execute operations until none are left, or the load ends: at `until_us`, unless it is extended."""
         now_us = self._shared.recorder.clock.now_us
         try:
             while (intention := self._source.next()) is not None:
@@ -157,7 +161,7 @@ class Client:
     async def _read(self, read: Read, intention: Intention) -> None:
         node = self._choose_node(intention, 0)
         shared = self._shared
-        result = await execute(replace(read, node=node), shared.api, self._connection(node), shared.recorder)
+        result = await execute_read(replace(read, node=node), shared.api, self._connection(node), shared.recorder)
         if result is None:
             self._shun(node)
         else:
@@ -361,9 +365,9 @@ class Client:
     def _remember(self, sent: SentWrite, made_by: str) -> None:
         """Keep what later operations refer to: the path's state, and this write, its body and its version."""
         write, result, shared = sent.write, sent.known, self._shared
-        self._note(write.path, sent.answer, shows_current=write.version is None and write.kind != "tag")
+        self._note(write.path, sent.result, shows_current=write.version is None and write.kind != "tag")
         if sent.outcome != "unknown":
-            shared.window.settle(write.path)
+            shared.window.resolve(write.path)
         if result is None or result.outcome != "ok":
             return
         if write.kind == "put" and not write.parts and made_by == write.write_id:
@@ -392,7 +396,9 @@ class Client:
             write = prepared
         self._shared.recorder.write_begins(node)
         try:
-            return write, await api.write(Named(connection, request_id(self._name, self._count)), write, deadline_s)
+            return write, await api.write(
+                TaggedConnection(connection, request_id(self._name, self._count)), write, deadline_s
+            )
         except NotSent:
             self._shun(node)
             return write, Result(outcome="failed", status=0)

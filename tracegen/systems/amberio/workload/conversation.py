@@ -18,10 +18,10 @@ import msgspec
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.workload.bucket_settings import DOCUMENTS, lost_setting
 from tracegen.systems.amberio.workload.client import Shared
+from tracegen.systems.amberio.workload.exchange import bare, header
 from tracegen.systems.amberio.workload.native import BLOBS
-from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting
-from tracegen.systems.amberio.workload.shapes import bare, header
 from tracegen.systems.amberio.workload.uploads_model import UploadsModel
 from tracegen.systems.amberio.workload.versions_model import VersionsModel
 
@@ -139,8 +139,8 @@ async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -
                 yield f"{impostor} under the write id of {write} was answered with {status}, not 409"
 
 
-def _substance(answer: Response) -> list[object]:
-    fields = msgspec.json.decode(answer.body, type=dict[str, object])
+def _substance(response: Response) -> list[object]:
+    fields = msgspec.json.decode(response.body, type=dict[str, object])
     return [fields.get(name) for name in ("generation", "etag", "version", "size_bytes", "delete_marker")]
 
 
@@ -369,5 +369,5 @@ def _versioning(status: str) -> bytes:
     return f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>".encode()
 
 
-def _etag(answer: Response) -> str:
-    return answer.body.partition(b"<ETag>")[2].partition(b"</ETag>")[0].decode()
+def _etag(response: Response) -> str:
+    return response.body.partition(b"<ETag>")[2].partition(b"</ETag>")[0].decode()

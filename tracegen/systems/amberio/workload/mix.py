@@ -1,13 +1,18 @@
-"""Chooses the next operation: drawn from a scenario's weights, or the next in its list. Pure."""
+"""Chooses a client's next operation and its body, and when it starts: after thinking, on arrival, or as listed."""
 
+import asyncio
+import hashlib
 import itertools
 import random
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Final, Protocol
 
+from tracegen.core.workload import LoadPhase
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import LoadShape
+
+BACKLOG_MAX: Final = 1000
 
 
 @dataclass(frozen=True)
@@ -26,7 +31,7 @@ class Intention:
     listed: Listed | None = None
 
 
-class Source(Protocol):
+class OperationSource(Protocol):
     """The source of a client's operations; `next` returns None when there are no more."""
 
     def next(self) -> Intention | None: ...
@@ -79,3 +84,58 @@ class Script:
             think_s=0.0,
             listed=listed,
         )
+
+
+Pace = Callable[[Intention], Awaitable[None]]
+"""Waits until a client may start this operation."""
+
+
+async def think(intention: Intention) -> None:
+    """A closed loop: the client thinks between an answer and its next request."""
+    await asyncio.sleep(intention.think_s)
+
+
+def as_listed(phase: LoadPhase) -> Pace:
+    """Listed operations: each has its time. A client that is late continues at once."""
+
+    async def pace(intention: Intention) -> None:
+        assert intention.listed is not None, f"a {intention.kind} that is not listed"
+        await phase.until(intention.listed.at_s)
+
+    return pace
+
+
+class Arrivals:
+    """An open loop: operations arrive as a Poisson process, and the next free client takes each.
+
+    The backlog is bounded; `shed` counts the operations that arrived when it was full.
+    """
+
+    def __init__(self, rate_per_s: float, draw: random.Random) -> None:
+        self._rate_per_s = rate_per_s
+        self._draw = draw
+        self._backlog: asyncio.Queue[None] = asyncio.Queue(BACKLOG_MAX)
+        self.shed = 0
+
+    async def run(self, duration_s: float, clients: int, is_extended: Callable[[], bool]) -> None:
+        """Let operations arrive for this long, and while `is_extended`. Then wake all clients, so that they stop."""
+        clock = asyncio.get_running_loop().time
+        next_s = clock()
+        end_s = next_s + duration_s
+        while (next_s := next_s + self._draw.expovariate(self._rate_per_s)) < end_s or is_extended():
+            await asyncio.sleep(max(0.0, next_s - clock()))
+            if self._backlog.full():
+                self.shed += 1
+            else:
+                self._backlog.put_nowait(None)
+        await asyncio.sleep(max(0.0, end_s - clock()))
+        for _ in range(clients):
+            await self._backlog.put(None)
+
+    async def pace(self, intention: Intention) -> None:
+        await self._backlog.get()
+
+
+def body(seed: int, client: str, operation: int, size_bytes: int) -> bytes:
+    """`size_bytes` bytes that no other operation of the run writes, unless the body is very short."""
+    return hashlib.shake_128(f"{seed}/{client}/{operation}".encode()).digest(size_bytes)

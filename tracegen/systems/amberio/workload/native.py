@@ -8,9 +8,11 @@ import msgspec
 
 from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
-from tracegen.systems.amberio.workload.asked import Read, Write
-from tracegen.systems.amberio.workload.shapes import (
+from tracegen.systems.amberio.workload.exchange import (
+    Read,
     Result,
+    Sizes,
+    Write,
     bare,
     content_type,
     generation,
@@ -20,7 +22,6 @@ from tracegen.systems.amberio.workload.shapes import (
     refused,
     unexpected,
 )
-from tracegen.systems.amberio.workload.sizes import Sizes
 
 BLOBS: Final = "/_/api/v1/blobs"
 WRITE_ID: Final = "x-amberio-write-id"
@@ -131,17 +132,17 @@ def _target(path: str) -> str:
     return f"{BLOBS}/{quote(path)}"
 
 
-def _written(answer: Response, *, deleted: bool) -> Result:
-    if answer.status not in (200, 201):
-        result = refused(answer)
-        return replace(result, generation=0) if answer.status == 404 else result
+def _written(response: Response, *, deleted: bool) -> Result:
+    if response.status not in (200, 201):
+        result = refused(response)
+        return replace(result, generation=0) if response.status == 404 else result
     try:
-        written = msgspec.json.decode(answer.body, type=_Written)
+        written = msgspec.json.decode(response.body, type=_Written)
     except msgspec.MsgspecError as error:
-        return unexpected(answer, str(error))
+        return unexpected(response, str(error))
     return Result(
         outcome="ok",
-        status=answer.status,
+        status=response.status,
         generation=written.generation,
         etag=bare(written.etag),
         deleted=deleted,

@@ -1,6 +1,6 @@
 """Keys and rights are granted and revoked during the load and the faults, while their holders try them at every node.
 
-The answers are judged by the invariants of Access.tla: a request that begins after a revocation was answered is not
+The answers are checked by the invariants of Access.tla: a request that begins after a revocation was answered is not
 admitted, and one that ends before the revocation was sent is not refused. Each holder races its own revocation with a
 call that would undo it.
 """
@@ -51,7 +51,7 @@ class _Holder:
     session: Keys
     revoked_by: str
     is_sent: bool = False
-    is_answered: bool = False
+    is_acknowledged: bool = False
 
 
 class Revocations(Workload):
@@ -68,7 +68,7 @@ class Revocations(Workload):
 
     def has_enough_load(self) -> bool:
         """Has any revocation been acknowledged?"""
-        return any(holder.is_answered for holder in self._holders)
+        return any(holder.is_acknowledged for holder in self._holders)
 
     async def run(self, phase: LoadPhase) -> None:
         self._phase = phase
@@ -120,7 +120,9 @@ class Revocations(Workload):
             about["Status"] = "Inactive"
 
         async def revoke() -> None:
-            holder.is_answered = _result(await self._call(self._any_node(), _OWNER, holder.revoked_by, **about)) == {}
+            holder.is_acknowledged = (
+                _result(await self._call(self._any_node(), _OWNER, holder.revoked_by, **about)) == {}
+            )
 
         holder.is_sent = True
         await asyncio.gather(revoke(), undo)
@@ -134,7 +136,7 @@ class Revocations(Workload):
 
     async def _try(self, holder: _Holder, node: str) -> bool:
         """Returns whether the node has decided."""
-        is_late = holder.is_answered
+        is_late = holder.is_acknowledged
         if holder.revoked_by == "DeleteUserPolicy":
             response = await self._call(node, holder.key, "GetUser")
         else:  # malformed, which S3 notices after it has admitted the caller, and without reading anything else
@@ -174,5 +176,5 @@ def headers_of(keys: Keys) -> dict[str, str]:
     return {header: keys[name] for name, header in _HEADERS.items() if name in keys}
 
 
-def _result(answer: Response | None) -> Any:
-    return json.loads(answer.body) if answer is not None and answer.status == 200 else None
+def _result(response: Response | None) -> Any:
+    return json.loads(response.body) if response is not None and response.status == 200 else None

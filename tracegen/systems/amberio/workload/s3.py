@@ -5,8 +5,9 @@ Requests are not signed: the nodes of a run allow anonymous access. A path is bu
 
 import asyncio
 import contextlib
+import random
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
 from urllib.parse import quote
@@ -15,12 +16,14 @@ from xml.etree import ElementTree
 from checker.history.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.amberio.workload.asked import Read, Version, Write
-from tracegen.systems.amberio.workload.parts import cut
-from tracegen.systems.amberio.workload.shapes import (
+from tracegen.systems.amberio.workload.exchange import (
     NOTE,
     NULL_VERSION,
+    Read,
     Result,
+    Sizes,
+    Version,
+    Write,
     bare,
     content_type,
     generation,
@@ -31,7 +34,6 @@ from tracegen.systems.amberio.workload.shapes import (
     refused,
     unexpected,
 )
-from tracegen.systems.amberio.workload.sizes import Sizes
 
 BEGIN_S: Final = 20.0
 """How long a healthy cluster may take to create a bucket."""
@@ -44,6 +46,9 @@ _BY_DEFAULT: Final = (
     "</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
 )
 _NAMESPACE: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
+_ENTRIES: Final = (f"{_NAMESPACE}Version", f"{_NAMESPACE}DeleteMarker")
+GAP_MAX: Final = 3
+"""The largest step between consecutive part numbers."""
 
 
 class S3:
@@ -264,9 +269,6 @@ class S3:
         return path.removeprefix(f"{self._bucket}/")
 
 
-_ENTRIES: Final = (f"{_NAMESPACE}Version", f"{_NAMESPACE}DeleteMarker")
-
-
 def _listed(entry: ElementTree.Element, bucket: str) -> ListedVersion:
     return ListedVersion(
         path=f"{bucket}/{_of(entry, 'Key')}",
@@ -312,28 +314,28 @@ def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _deleted(answer: Response, version: Version | None) -> Result:
+def _deleted(response: Response, version: Version | None) -> Result:
     """The result of a DELETE. If it named a version, the answer does not show what is current now."""
-    if answer.status != 204:
-        return refused(answer)
-    number = generation(answer)
+    if response.status != 204:
+        return refused(response)
+    number = generation(response)
     if number is None:
-        return unexpected(answer, "no x-amberio-generation")
+        return unexpected(response, "no x-amberio-generation")
     is_gone = None if version is not None else number > 0
-    return Result("ok", 204, number, deleted=is_gone, version=_version(answer))
+    return Result("ok", 204, number, deleted=is_gone, version=_version(response))
 
 
-def _written(answer: Response, etag: str | None, *, deleted: bool | None, note: str | None = None) -> Result:
-    if answer.status != 200:
-        return refused(answer)
-    number = generation(answer)
+def _written(response: Response, etag: str | None, *, deleted: bool | None, note: str | None = None) -> Result:
+    if response.status != 200:
+        return refused(response)
+    number = generation(response)
     if number is None:
-        return unexpected(answer, "no x-amberio-generation")
-    return Result("ok", 200, number, bare(etag), deleted=deleted, note=note, version=_version(answer))
+        return unexpected(response, "no x-amberio-generation")
+    return Result("ok", 200, number, bare(etag), deleted=deleted, note=note, version=_version(response))
 
 
-def _version(answer: Response) -> int | None:
-    version = header(answer, b"x-amz-version-id")
+def _version(response: Response) -> int | None:
+    version = header(response, b"x-amz-version-id")
     return _number(version) if version else None
 
 
@@ -352,14 +354,48 @@ def _target(path: str) -> str:
     return f"/{quote(path)}"
 
 
-def _document(answer: Response) -> ElementTree.Element | None:
-    return ElementTree.fromstring(answer.body) if answer.status == 200 else None
+def _document(response: Response) -> ElementTree.Element | None:
+    return ElementTree.fromstring(response.body) if response.status == 200 else None
 
 
-def _text(answer: Response, name: str) -> str | None:
-    found = _document(answer)
+def _text(response: Response, name: str) -> str | None:
+    found = _document(response)
     return None if found is None else _of(found, name) or None
 
 
 def _of(element: ElementTree.Element, name: str) -> str:
     return element.findtext(f"{_NAMESPACE}{name}", "")
+
+
+@dataclass(frozen=True)
+class UploadParts:
+    """`sent` has the number and bytes of each part, in sending order; a later part replaces one with the same number.
+
+    `named` has the numbers of the parts that make up the object.
+    """
+
+    sent: tuple[tuple[int, bytes], ...]
+    named: tuple[int, ...]
+
+
+def cut(body: bytes, count: int, name: str) -> UploadParts:
+    """Split a body into this many parts, or fewer if it is shorter. The result depends only on the arguments.
+
+    Half of the uploads have a part that is first sent with other bytes, and half have an additional part that is not
+    used.
+    """
+    rng = random.Random(f"{name}/parts")
+    count = max(1, min(count, len(body)))
+    size_bytes = -(-len(body) // count) or 1
+    pieces = [body[at : at + size_bytes] for at in range(0, len(body), size_bytes)] or [b""]
+    numbers: list[int] = []
+    for _ in pieces:
+        numbers.append((numbers[-1] if numbers else 0) + rng.randint(1, GAP_MAX))
+    sent = list(zip(numbers, pieces, strict=True))
+    rng.shuffle(sent)
+    if rng.random() < 0.5:
+        sent.insert(0, (rng.choice(numbers), b"replaced"))
+    if rng.random() < 0.5:
+        unused = [number for number in range(1, numbers[-1] + 2) if number not in numbers]
+        sent.insert(rng.randint(0, len(sent)), (rng.choice(unused), b"left out"))
+    return UploadParts(tuple(sent), tuple(numbers))

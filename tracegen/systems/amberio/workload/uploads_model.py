@@ -15,13 +15,13 @@ from xml.etree import ElementTree
 
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.exchange import header
 
 STEPS: Final = 30
 UPLOADS_MAX: Final = 3
 NUMBERS: Final = (1, 2, 3)
 BODIES: Final = (b"one" * 40, b"other" * 30, b"third" * 20)
-REST_S: Final = (0.5, 5.0)
+IDLE_S: Final = (0.5, 5.0)
 """Long enough for an object to be archived, checked again, and evicted."""
 READ_S: Final = 10.0
 """How long a healthy cluster may take to return a body."""
@@ -70,7 +70,7 @@ class UploadsModel:
         for _ in range(STEPS):
             if wrong := await self._step():
                 return wrong
-        await asyncio.sleep(max(REST_S))
+        await asyncio.sleep(max(IDLE_S))
         for upload in self._open[1:]:
             if wrong := await self._complete(upload):
                 return wrong
@@ -90,7 +90,7 @@ class UploadsModel:
         if not self._open or (len(self._open) < UPLOADS_MAX and rng.random() < 0.1):
             return await self._begin()
         if rng.random() < 0.1:
-            await asyncio.sleep(rng.uniform(*REST_S))
+            await asyncio.sleep(rng.uniform(*IDLE_S))
             return await self.check_content()
         upload = rng.choice(self._open)
         if len(upload.parts) < len(NUMBERS) and rng.random() < 0.5:

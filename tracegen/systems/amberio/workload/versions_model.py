@@ -11,8 +11,8 @@ from typing import Final
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-from tracegen.systems.amberio.workload.settings_model import DOCUMENTS
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.bucket_settings import DOCUMENTS
+from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.uploads_model import Ask
 
 CHANGES: Final = 6
@@ -64,8 +64,8 @@ class VersionsModel:
         """Send random requests, and return what was wrong first, or ""."""
         rng = self._rng
         busy = rng.choice(KEYS)
-        steps = [(rng.choices((self._put, self._mark), (3, 1))[0], key) for key in (*KEYS, busy)]
-        steps += [(rng.choice((self._put, self._mark, self._tag, self._delete)), busy) for _ in range(CHANGES)]
+        steps = [(rng.choices((self._put, self._label), (3, 1))[0], key) for key in (*KEYS, busy)]
+        steps += [(rng.choice((self._put, self._label, self._tag, self._delete)), busy) for _ in range(CHANGES)]
         for step, key in (*steps, (self._get, busy)):
             if wrong := await step(key):
                 return f"{self._bucket}/{key}: {wrong}"
@@ -82,7 +82,7 @@ class VersionsModel:
     async def _put(self, key: str) -> str:
         return await self._add(key, "PUT", self._rng.randbytes(4).hex().encode())
 
-    async def _mark(self, key: str) -> str:
+    async def _label(self, key: str) -> str:
         return await self._add(key, "DELETE", None)
 
     async def _add(self, key: str, method: str, body: bytes | None) -> str:
@@ -102,7 +102,7 @@ class VersionsModel:
 
     async def _delete(self, key: str) -> str:
         if not self._of(key):
-            return await self._mark(key)
+            return await self._label(key)
         version = self._rng.choice(self._of(key))
         self._versions.remove(version)
         response = await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version.id}", (), None)

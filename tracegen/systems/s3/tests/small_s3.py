@@ -66,7 +66,7 @@ class Bucket:
         self.versions: dict[str, list[Version]] = defaultdict(list)
         self.uploads: dict[str, tuple[Message, dict[int, bytes]]] = {}
         self._previous: dict[str, Version] = {}
-        self._looks: Counter[tuple[str, str]] = Counter()
+        self._reads: Counter[tuple[str, str]] = Counter()
         self._ids = map(str, count(1))
 
     @property
@@ -101,17 +101,17 @@ class Bucket:
         Those hit only one probe's key, so that which other promises they break does not depend on the interleaving.
         """
         current, previous = self._current(key), self._previous.get(key, Version(None))
-        self._looks[key, how] += 1
-        if self._looks[key, how] == 1:
+        self._reads[key, how] += 1
+        if self._reads[key, how] == 1:
             is_stale = self.flaw == f"{how}-after-{'delete' if current.body is None else 'write'}"
         else:
             flaw = "linearizable-reads" if previous.body is None else "monotonic-reads"
-            is_stale = (how, self._looks[key, how], self.flaw) == ("read", 2, flaw) and current.body is not None
+            is_stale = (how, self._reads[key, how], self.flaw) == ("read", 2, flaw) and current.body is not None
         return previous if is_stale and "/lifetime-" in key else current
 
     def _write(self, key: str, version: Version) -> dict[str, str]:
         self._previous[key] = self._current(key)
-        self._looks[key, "read"] = self._looks[key, "list"] = 0
+        self._reads[key, "read"] = self._reads[key, "list"] = 0
         if not self.is_versioned:
             self.versions[key] = [] if version.body is None else [version]
             return {}

@@ -22,7 +22,7 @@ from impl.protocol.placement import Table
 from impl.storage.engine import DiskScan, Engine
 from impl.storage.queries import check_page
 from tracegen.backends.sim.vfs import SimDisk, is_intact
-from tracegen.systems.amberio.forgetting import forgotten
+from tracegen.systems.amberio.audits import forgotten
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.inside import digests_in

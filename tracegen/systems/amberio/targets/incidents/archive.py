@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import Final
 
 from impl.config.tiers import KEY_BYTES_MAX
-from tracegen.core.cluster import Existing
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sim.archive import Faults
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site
-from tracegen.systems.amberio.workload.existing import STATE
+from tracegen.systems.amberio.workload.prefill import STATE
 
 OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
 """What the archive holds from before the cluster."""
@@ -136,7 +136,7 @@ async def import_is_replaced(site: Site) -> None:
     """An imported object that somebody replaces or deletes in the archive is reported as lost, and not as missing."""
     site.bodies |= OLD
     await asyncio.sleep(A_WHILE_S)
-    site.archive.hold([Existing(f"{KEY_PREFIX}old/small", b"other", "text/plain")])
+    site.archive.hold([ExistingObject(f"{KEY_PREFIX}old/small", b"other", "text/plain")])
     await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}old/large", None)
     for path in ("old/small", "old/large"):
         await site.must(500, "GET", path)
@@ -192,7 +192,7 @@ async def directory_is_unmounted(site: Site) -> None:
 async def refusal_comes_late(site: Site) -> None:
     """The refusal of one generation does not set the next one aside."""
     site.archive.refused_keys.add(f"{KEY_PREFIX}a")
-    way = site.archive.way("n1")
+    way = site.archive.route("n1")
     way.faults.slow_s = 0.3
     await site.put("a")
     await until("the archive has refused it", lambda: way.done["refuse"], AT_ONCE_S)
@@ -214,11 +214,11 @@ async def import_meets_an_outage(site: Site) -> None:
 async def shipment_takes_too_long(site: Site) -> None:
     """A write-through to an archive that is too slow may be tried again. It is not set aside as refused."""
     await site.put("a", size_bytes=1)
-    site.archive.way("n1").faults.slow_s = 0.3
+    site.archive.route("n1").faults.slow_s = 0.3
     site.bodies["a"] = b"slow"
     await site.must(503, "PUT", "a", b"slow")
     expect("what is set aside", await _quarantined(site), [])
-    site.archive.way("n1").faults.slow_s = 0.0
+    site.archive.route("n1").faults.slow_s = 0.0
 
 
 async def index_has_gaps(site: Site) -> None:
@@ -253,7 +253,7 @@ ONE: Final = ClusterShape(1, 1, 1, slots=2)
 BACK: Final = ArchiveShape("s3", "write_back", request_lifetime_s=2.0)
 THROUGH: Final = replace(BACK, mode="write_through")
 IMPORTING: Final = replace(THROUGH, holds=len(OLD))
-EXISTING: Final = tuple(Existing(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
+EXISTING: Final = tuple(ExistingObject(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
     "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),

@@ -24,8 +24,8 @@ from tracegen.systems.amberio.targets.incidents.version import (
     checksum_of,
     etag_of,
 )
+from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.native import WRITE_ID
-from tracegen.systems.amberio.workload.shapes import header
 
 NAME: Final = "mixed"
 PAGES_MAX: Final = 50

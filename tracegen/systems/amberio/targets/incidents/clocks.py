@@ -8,7 +8,7 @@ from tracegen.systems.amberio.features.object_lock import DAY_MS
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import until, xml
 from tracegen.systems.amberio.targets.incidents.site import Incident, Site
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.exchange import header
 
 
 async def clock_jumps(site: Site) -> None:

@@ -12,7 +12,7 @@ from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, Object
 from impl.archive.tree import ArchiveTree
 from impl.environment import RealDisk
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.core.cluster import Existing
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 HARNESS: Final = "harness"
@@ -36,7 +36,7 @@ class Directory:
         self._trees[name] = ArchiveTree(self.root, RealDisk(), self._random, was_there)
         return DirectoryBucket(self._trees[name], ThreadPoolExecutor(1), self._clock)
 
-    async def hold(self, existing: Sequence[Existing]) -> None:
+    async def hold(self, existing: Sequence[ExistingObject]) -> None:
         """Have these objects from the start."""
         bucket = self.access(HARNESS, was_there=False)
         for each in existing:

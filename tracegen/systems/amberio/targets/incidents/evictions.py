@@ -57,7 +57,7 @@ async def reader_hangs_up(site: Site) -> None:
 
     await site.put("a")
     await until("it is evicted", lambda: not site.holders("a"))
-    site.archive.way("n1").faults.slow_s = 0.3
+    site.archive.route("n1").faults.slow_s = 0.3
     _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("GET", "a"))
     expect("the other reader's body", response.body, site.bodies["a"])
 

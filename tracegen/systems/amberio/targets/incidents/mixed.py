@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from tracegen.core.cluster import Existing
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import BrokenPromise, expect, until
@@ -198,7 +198,9 @@ class _Series:
 
 SHAPE: Final = ClusterShape(nodes=4, spares=1, slots=2, heal_every_s=3.0, parts_grace_s=4.0, tombstone_grace_s=6.0)
 EVICTING: Final = ArchiveShape("s3", "write_back", evict_above_bytes=1, request_lifetime_s=2.0)
-EXISTING: Final = tuple(Existing(f"{KEY_PREFIX}{NAME}/{key}", IMPORTED[key], PLAIN["content-type"]) for key in KEYS)
+EXISTING: Final = tuple(
+    ExistingObject(f"{KEY_PREFIX}{NAME}/{key}", IMPORTED[key], PLAIN["content-type"]) for key in KEYS
+)
 SEEDS: Final = range(1, 7)
 INCIDENTS: Final = {
     "mixed": Incident(mixed, replace(SHAPE, disks_per_node=2, slots=4), seeds=SEEDS),

@@ -18,8 +18,8 @@ from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
 from tracegen.systems.amberio.targets.incidents.site import Incident, Site
 from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, LONG_AGO, begin_upload
+from tracegen.systems.amberio.workload.exchange import OUTCOME, header
 from tracegen.systems.amberio.workload.native import WRITE_ID
-from tracegen.systems.amberio.workload.shapes import OUTCOME, header
 
 VERSIONED: Final = versioning("Enabled")
 ENCRYPTED: Final = xml(

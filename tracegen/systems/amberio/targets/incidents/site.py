@@ -15,17 +15,10 @@ from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
-from tracegen.core.cluster import Existing, Response
+from tracegen.core.cluster import ExistingObject, Response
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
-from tracegen.systems.amberio.scripting import (
-    POLL_S,
-    TIMEOUT_S,
-    BrokenPromise,
-    expect,
-    send_once,
-    until,
-)
+from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, BrokenPromise, expect, send_once, until
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
@@ -278,5 +271,5 @@ class Incident(NamedTuple):
     script: Callable[[Site], Awaitable[None]]
     shape: ClusterShape
     archive: ArchiveShape = NO_ARCHIVE
-    existing: tuple[Existing, ...] = ()
+    existing: tuple[ExistingObject, ...] = ()
     seeds: range = range(1, 3)

@@ -11,7 +11,7 @@ from typing import Final
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.scripting import expect, texts
 from tracegen.systems.amberio.targets.incidents.site import LARGE, Site
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.exchange import header
 
 ENCRYPTION: Final = "x-amz-server-side-encryption"
 CHECKSUM: Final = "x-amz-checksum-crc32"

@@ -67,4 +67,4 @@ def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> Non
     # a run in which a fault had no effect is no evidence: the next one takes its place, if its share has another
     assert len(kept) >= len(SEEDS) // TLC_EVERY // 2
     for root in kept:
-        assert asyncio.run(verify(RunPaths(root))).verdict.status == "accepted", root
+        assert asyncio.run(verify(RunPaths(root))).status == "accepted", root

@@ -33,4 +33,4 @@ def test_a_seed_that_once_failed_passes(target: str, seed: int, tmp_path: Path) 
 @pytest.mark.deep
 def test_tlc_accepts_a_lost_disk_beside_a_path_whose_replicas_no_event_names(tmp_path: Path) -> None:
     kept = run_case(Case(7088), tmp_path, keep=True).kept
-    assert asyncio.run(verify(RunPaths(Path(kept)))).verdict.status == "accepted"
+    assert asyncio.run(verify(RunPaths(Path(kept)))).status == "accepted"

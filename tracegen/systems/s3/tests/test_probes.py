@@ -11,11 +11,11 @@ from checker.history.s3.findings import Findings
 from checker.history.s3.model import check_calls
 from tracegen.clients import http
 from tracegen.systems.s3 import probes
-from tracegen.systems.s3.session import Session, Target
+from tracegen.systems.s3.session import S3Session, S3Target
 from tracegen.systems.s3.tests.small_s3 import Bucket, Message, Response
 from tracegen.systems.s3.tests.small_s3_server import serving
 
-Probe = Callable[[Session], Awaitable[None]]
+Probe = Callable[[S3Session], Awaitable[None]]
 Bug = Callable[[Bucket, Message], Response]
 
 
@@ -70,8 +70,8 @@ BUGS: Final[dict[str, tuple[Probe, Bug, str]]] = {
     "version-on-head": (probes.versions, ignoring("versionId", on="HEAD"), "version-order"),
     "metadata-of-upload": (probes.completed_upload, ignoring("x-amz-meta-note", on="uploads"), "kept-metadata"),
     "metadata-of-copy": (probes.copies, copying_only_bytes, "kept-metadata"),
-    "md5-of-part": (probes.spoiled_parts, ignoring("content-md5", on="partNumber"), "content-md5"),
-    "refused-part": (probes.spoiled_parts, storing_before_verifying, "refused-without-effect"),
+    "md5-of-part": (probes.corrupt_parts, ignoring("content-md5", on="partNumber"), "content-md5"),
+    "refused-part": (probes.corrupt_parts, storing_before_verifying, "refused-without-effect"),
     "name-in-bulk-delete": (probes.bulk_delete, decoding_keys_in_xml_as_forms, "bulk-deletes"),
     "cache-after-bulk-delete": (probes.bulk_delete, caching_reads_until_a_plain_put(), "bulk-deletes"),
     "cache-after-copy": (probes.copies, caching_reads_until_a_plain_put(), "read-after-write"),
@@ -79,14 +79,14 @@ BUGS: Final[dict[str, tuple[Probe, Bug, str]]] = {
 
 
 def broken_promises(probe: Probe, handle: Bug) -> set[str]:
-    async def send(session: Session) -> None:
+    async def send(session: S3Session) -> None:
         with closing(session):
             await probe(session)
 
     with serving() as server:
         server.bucket.is_versioned = probe is probes.versions
         server.trouble = lambda _, message: handle(server.bucket, message)
-        session = Session(Target((server.url,), "b"), clients=2)
+        session = S3Session(S3Target((server.url,), "b"), clients=2)
         asyncio.run(send(session))
     findings = Findings()
     check_calls(session.calls, findings)

@@ -1,6 +1,6 @@
 """An NBD server that breaks one promise on purpose, to show that `tracegen block` notices.
 
-    python -m tracegen.systems.block.liar PORT [LIE]
+    python -m tracegen.systems.block.flawed_server PORT [FLAW]
 
 Its disk is in memory, behind a write cache. The end of a connection stands for a loss of power.
 """
@@ -17,7 +17,7 @@ from tracegen.systems.block.load import BLOCK_BYTES, SECTOR_BYTES
 
 SIZE_BYTES: Final = 1024 * 1024
 SLIP_SHARE: Final = 0.1
-LIES: Final = {
+FLAWS: Final = {
     "ignores-flush": "flush",
     "ignores-fua": "fua",
     "reads-past-its-cache": "reads-see-writes",
@@ -30,15 +30,15 @@ LIES: Final = {
     "serves-unflushed-data": "stable-reads",
     "ignores-trim": "trim-zeroes",
 }
-"""Each lie, and the promise that it breaks. Without one, all are kept except write-through."""
+"""Each flaw, and the promise that it breaks. Without one, all are kept except write-through."""
 _KINDS: Final = {number: kind for kind, number in nbd.COMMANDS.items()}
 
 
-class Liar:
+class FlawedServer:
     """The server, for one connection at a time."""
 
-    def __init__(self, lie: str = "") -> None:
-        self._lie = lie
+    def __init__(self, flaw: str = "") -> None:
+        self._lie = flaw
         self._rng = random.Random(0)
         self._disk = bytearray(SIZE_BYTES)
         self._cache: list[tuple[int, bytes]] = []
@@ -96,8 +96,8 @@ class Liar:
         self._cache = survivors
         self._write_back()
 
-    def _slips(self, lie: str) -> bool:
-        return self._lie == lie and self._rng.random() < SLIP_SHARE
+    def _slips(self, flaw: str) -> bool:
+        return self._lie == flaw and self._rng.random() < SLIP_SHARE
 
 
 def _with(disk: bytearray, writes: list[tuple[int, bytes]]) -> bytearray:
@@ -115,10 +115,10 @@ async def _greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
         writer.write(nbd.OPTION_REPLY.pack(nbd.OPTION_REPLY_MAGIC, nbd.GO, kind, len(payload)) + payload)
 
 
-async def _main(port: str = "", lie: str = "") -> None:
-    if not port.isdigit() or lie not in ("", *LIES):
-        sys.exit(f"usage: python -m tracegen.systems.block.liar PORT [{' | '.join(LIES)}]")
-    await (await asyncio.start_server(Liar(lie).serve, "127.0.0.1", int(port))).serve_forever()
+async def _main(port: str = "", flaw: str = "") -> None:
+    if not port.isdigit() or flaw not in ("", *FLAWS):
+        sys.exit(f"usage: python -m tracegen.systems.block.flawed_server PORT [{' | '.join(FLAWS)}]")
+    await (await asyncio.start_server(FlawedServer(flaw).serve, "127.0.0.1", int(port))).serve_forever()
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Objects that the archive holds from before the cluster, which imports them while clients already use them.
+"""What exists before the load: objects to import from the archive, and writes from before versioning was changed.
 
-For clients, they have been there since the start: each is the first generation of its path, and is found by every read
+For clients, archived objects exist from the start: each is the first generation of its path, and is found by every read
 and every condition, whether it is imported yet or not. Only lists need not have it before the import is done.
 """
 
@@ -11,12 +11,13 @@ from typing import Final
 import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.core.cluster import Connection, Existing
+from tracegen.core.cluster import Connection, ExistingObject
 from tracegen.core.errors import Lost, NotSent
-from tracegen.systems.amberio.scenario import KEY_PREFIX
-from tracegen.systems.amberio.workload.bodies import body
-from tracegen.systems.amberio.workload.client import Shared
-from tracegen.systems.amberio.workload.shapes import content_type
+from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape
+from tracegen.systems.amberio.workload.client import ObjectClient, Shared
+from tracegen.systems.amberio.workload.exchange import content_type
+from tracegen.systems.amberio.workload.mix import Script, body, think
 
 BEFORE: Final = "before"
 """The client that is recorded as their author."""
@@ -24,15 +25,24 @@ SIZES_BYTES: Final = (40, 2_000, 70_000, 0, 132_000)
 """The last is a whole number of small parts."""
 STATE: Final = "/_/api/v1/archive"
 IMPORTED_S: Final = 60.0
-LOOK_AGAIN_S: Final = 0.1
+POLL_S: Final = 0.1
 ASK_S: Final = 5.0
+FIRST: Final = "first"
+"""The client that makes them."""
+KEYS_MAX: Final = 6
+SIZE_BYTES: Final = 24
+OF_PARTS_BYTES: Final = 66_000
+"""The size of a body that is stored in parts although it has no version of its own: only such a body can be evicted."""
+EVICTED_S: Final = 3.0
+"""How long nodes take to evict what is in the archive, beside the lives of two requests."""
+FOREVER_US: Final = 1 << 62
 
 
 class _State(msgspec.Struct):
     is_import_done: bool
 
 
-def existing(shared: Shared, count: int) -> list[Existing]:
+def existing(shared: Shared, count: int) -> list[ExistingObject]:
     """An object for each of the first `count` keys. They are recorded as written at the start."""
     objects = []
     for number, path in enumerate(shared.keys[:count], 1):
@@ -62,7 +72,7 @@ def existing(shared: Shared, count: int) -> list[Existing]:
         shared.bodies[etag] = BEFORE, number, size_bytes
         # S3 clients expect the type that belongs to the note in its metadata, and these have no note
         media_type = content_type("" if shared.workload.api == "s3" else sha256)
-        objects.append(Existing(KEY_PREFIX + path, content, media_type))
+        objects.append(ExistingObject(KEY_PREFIX + path, content, media_type))
     return objects
 
 
@@ -90,7 +100,18 @@ async def _await_import(connection: Connection) -> str:
                 result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
                 if response.status == 200 and msgspec.json.decode(response.body, type=_State).is_import_done:
                     return ""
-            await asyncio.sleep(LOOK_AGAIN_S)
+            await asyncio.sleep(POLL_S)
         return result
     finally:
         connection.close()
+
+
+async def write_first(shared: Shared, archive: ArchiveShape) -> None:
+    """Write every second key once, or only the first ones if there are many. With an archive, wait for evictions."""
+    node = shared.cluster.nodes[0]
+    size_bytes = SIZE_BYTES if shared.api.is_versioned or not archive.is_there else OF_PARTS_BYTES
+    keys = [key.removeprefix(shared.prefix) for key in shared.keys[::2][:KEYS_MAX]]
+    listed = [Listed(0.0, FIRST, node, "put", key, at, size_bytes) for at, key in enumerate(keys, start=1)]
+    await ObjectClient(FIRST, node, shared, Script(listed, shared.prefix)).run(FOREVER_US, think)
+    if archive.evict_above_bytes:
+        await asyncio.sleep(2 * archive.request_lifetime_s + EVICTED_S)

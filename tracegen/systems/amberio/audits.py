@@ -1,4 +1,6 @@
-"""Convergence: once all faults are healed, replicas of a path soon hold the same head, each with its body.
+"""Checks of a run that the spec cannot make: convergence, discarded disks, tombstones, and waits of clients.
+
+Convergence: once all faults are healed, replicas of a path soon hold the same head, each with its body.
 
 The replicas' heads are read from their traces during the run: an acceptor commits its event and its state together.
 Bodies are looked for on the nodes' disks, where those are directories of the run.
@@ -7,19 +9,20 @@ Bodies are looked for on the nodes' disks, where those are directories of the ru
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from checker.history import Fault
 from checker.history.amberio.operations import ObjectOperation
 from checker.trace.slots import in_slots
 
 SLOT_HASH: Final = "xxh3_64"
 CONVERGES_S: Final = 30.0
 """On the run's clock: several times the interval at which a node looks for what it has missed."""
-LOOK_AGAIN_S: Final = 0.1
+POLL_S: Final = 0.1
 SHOWN_MAX: Final = 5
 IN_HEAD_BYTES_MAX: Final = 64 * 1024
 """A larger body is a file of its own, named by its SHA-256, if it was sent in one piece of up to PIECE_BYTES_MAX."""
@@ -39,6 +42,16 @@ _OF_INTEREST: Final = re.compile(
 Content = tuple[int, str | None, tuple[int, ...]]
 """A head's generation, etag and versions. A path that is deleted for good counts as never written: NOTHING."""
 NOTHING: Final[Content] = (0, None, ())
+TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "corrupt_rows"))
+"""Faults after which a node may have to do without what its disk held."""
+ENDS_PROCESSES: Final = frozenset(("kill", "restart", "power_cut"))
+"""Faults that take all of a node whose engine is `memory`."""
+_LOSES: Final = re.compile(rb'"event": ?"Lose"')
+ROUNDING_S: Final = 0.002
+"""Traces have whole milliseconds."""
+_TOMBSTONE_EVENTS: Final = re.compile(rb'^.*"event":"(?:Propose|Collect)".*\n', re.MULTILINE)
+_DURABLE: Final = re.compile(rb'^.*"commit":.*"path":.*\n', re.MULTILINE)
+LINES_MAX: Final = 5
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -54,7 +67,7 @@ class _Line(msgspec.Struct, gc=False):
     source: tuple[str, ...] = ()
 
 
-class Held:
+class ReplicaHeads:
     """What each replica holds of each path, according to the traces read so far. `read_on` reads further."""
 
     def __init__(self, traces: Path) -> None:
@@ -130,14 +143,14 @@ class Held:
         return found
 
 
-async def await_convergence(held: Held, flush: Callable[[], None]) -> list[str]:
+async def await_convergence(held: ReplicaHeads, flush: Callable[[], None]) -> list[str]:
     """Wait until all replicas agree. Returns the differences that remain after CONVERGES_S. See `execute`."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + CONVERGES_S
     flush()
     held.read_on()
     while (apart := held.differences()) and clock() < end_s:
-        await asyncio.sleep(LOOK_AGAIN_S)
+        await asyncio.sleep(POLL_S)
         flush()
         held.read_on()
     if not apart:
@@ -148,3 +161,94 @@ async def await_convergence(held: Held, flush: Callable[[], None]) -> list[str]:
         + "; ".join(apart[:SHOWN_MAX])
         + more
     ]
+
+
+def discarded(traces: Path, injections: Sequence[Fault], engine: str = "sqlite") -> list[str]:
+    """One line for each node that began a new disk generation, although no fault had taken its disk.
+
+    To begin a new disk generation is always allowed by the protocol, so the replay of traces cannot show this.
+    """
+    taking = TAKES_DISKS | ENDS_PROCESSES if engine == "memory" else TAKES_DISKS
+    hit = {node for injection in injections if injection.kind in taking for node in injection.nodes}
+    gave_up = {file.stem.rpartition(".")[0] for file in traces.glob("*.ndjson") if _LOSES.search(file.read_bytes())}
+    return [f"{node} gave up what its disk held, though no fault had taken it" for node in sorted(gave_up - hit)]
+
+
+class _TombstoneEvent(msgspec.Struct, gc=False):
+    event: str
+    node: str
+    time_ms: int
+    path: str
+    ballot: tuple[int, str] | None = None
+    was_accepted: tuple[int, str] | None = None
+
+
+def forgotten(traces: Path, node: str) -> set[str]:
+    """The paths whose last durable step at this node was to forget them."""
+    decode = msgspec.json.Decoder(_TombstoneEvent).decode
+    files = sorted(traces.glob(f"{node}.*.ndjson"), key=lambda file: int(file.suffixes[-2][1:]))
+    last = {line.path: line.event for file in files for line in map(decode, _DURABLE.findall(file.read_bytes()))}
+    return {path for path, event in last.items() if event == "Collect"}
+
+
+def recorded_in_vain(traces: Path) -> Iterator[str]:
+    """One line for each record of the archive that a node made for a path it had forgotten: nothing would remove it."""
+    decode = msgspec.json.Decoder(_TombstoneEvent).decode
+    for file in sorted(traces.glob("*.ndjson")):
+        last: dict[str, str] = {}
+        for line in map(decode, _DURABLE.findall(file.read_bytes())):
+            if (last.get(line.path), line.event) == ("Collect", "Confirm"):
+                yield f"{line.node} had forgotten {line.path}, and recorded that it is archived"
+            last[line.path] = line.event
+
+
+def forgotten_early(traces: Path, grace_s: float) -> list[str]:
+    """One line for each tombstone that a node forgot less than `grace_s` after it was proposed.
+
+    Its write ids are what makes a retry harmless. The spec has no clocks, so that check compares the times in the
+    traces, and needs a run in which no clock was wrong.
+    """
+    if not grace_s:
+        return []
+    decode = msgspec.json.Decoder(_TombstoneEvent).decode
+    lines = [
+        decode(line)
+        for file in sorted(traces.glob("*.ndjson"))
+        for line in _TOMBSTONE_EVENTS.findall(file.read_bytes())
+    ]
+    proposed_ms = {(line.path, line.ballot): line.time_ms for line in lines if line.event == "Propose"}
+    return [
+        f"{line.node} forgot a tombstone of {line.path} after {age_s:g} s; the grace time is {grace_s:g} s"
+        for line in lines
+        if line.event == "Collect" and (line.path, line.was_accepted) in proposed_ms
+        if (age_s := (line.time_ms - proposed_ms[line.path, line.was_accepted]) / 1000) < grace_s - ROUNDING_S
+    ]
+
+
+def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Fault], wait_max_s: float) -> list[str]:
+    """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is an answer.
+
+    A node whose disk hangs may refuse requests, but must answer them.
+
+    The protocol is safe either way, so traces cannot show this; only the clients' waiting times can.
+    """
+    found = []
+    for operation in operations:
+        subject = f"{operation.client}/{operation.op}: {operation.kind} of {operation.size_bytes or 0} bytes"
+        hit_by = _faults_during(operation, injections, wait_max_s)
+        if hit_by == {"slow_disk"} and operation.status is None:
+            found.append(f"{subject} got no answer from {operation.node}, though only its disk was slow")
+        if hit_by:
+            continue
+        if operation.return_us is None or (operation.outcome == "failed" and (operation.status or 500) >= 500):
+            found.append(f"{subject} failed at {operation.node}, which no fault had hit")
+        elif (waited_s := (operation.return_us - operation.invoke_us) / 1e6 - operation.hold_s) > wait_max_s:
+            found.append(f"{subject} took {waited_s:.1f} s at {operation.node}, which no fault had hit")
+    return found[:LINES_MAX]
+
+
+def _faults_during(operation: ObjectOperation, injections: Sequence[Fault], wait_max_s: float) -> set[str]:
+    """The kinds of faults that hit a node that the operation used, unless it has had `wait_max_s` to catch up."""
+    since_us = operation.invoke_us - wait_max_s * 1e6
+    asked = set(operation.tried or (operation.node,))
+    return {each.kind for each in injections if (each.end_us or 0) >= since_us and asked & set(each.nodes)}

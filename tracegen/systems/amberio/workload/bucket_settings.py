@@ -1,12 +1,13 @@
-"""One client keeps changing a bucket's tag during the load and the faults, while others read it at every node.
+"""Concurrent changes of one bucket's settings, compared with a model: each that was acknowledged is there afterwards.
 
-Nodes serve buckets from read leases, which leave no event for each read. So only clients can tell that none is stale.
+For a time when all faults are healed and nobody else uses the bucket.
 """
 
 import asyncio
 import itertools
 import random
 import re
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from typing import Final
 
@@ -14,14 +15,55 @@ from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, Workload
 from tracegen.systems.amberio.workload.client import Shared
-from tracegen.systems.amberio.workload.settings_model import ACKNOWLEDGED, DOCUMENTS
 
+ROUNDS: Final = 3
+ACKNOWLEDGED: Final = (200, 204)
+DOCUMENTS: Final[Mapping[str, str]] = {
+    "tagging": "<Tagging><TagSet><Tag><Key>by</Key><Value>{}</Value></Tag></TagSet></Tagging>",
+    "cors": "<CORSConfiguration><CORSRule><AllowedOrigin>http://{}</AllowedOrigin><AllowedMethod>GET</AllowedMethod>"
+    "</CORSRule></CORSConfiguration>",
+    "versioning": "<VersioningConfiguration><Status>{}</Status></VersioningConfiguration>",
+}
+"""A document of each kind; it differs by one word."""
+
+Ask = Callable[[str, str, bytes | None], Awaitable[Response]]
+"""Sends method, target and body to one node."""
 READS_A_CHANGE: Final = 8
 _VALUE: Final = re.compile(rb"<Value>(\d+)</Value>")
 
 
+async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, rng: random.Random) -> str:
+    """Change two settings at once, at two nodes, a few times. Returns the first that is not as it should be, or ""."""
+    there: dict[str, str] = {}
+    for number in range(ROUNDS):
+        changes = [(kind, _word(kind, number, rng)) for kind in rng.sample(sorted(DOCUMENTS), 2)]
+        responses = await asyncio.gather(
+            *(
+                ask("PUT", f"{bucket}?{kind}", DOCUMENTS[kind].format(word).encode())
+                for ask, (kind, word) in zip((ask_one, ask_other), changes, strict=True)
+            )
+        )
+        for (kind, word), response in zip(changes, responses, strict=True):
+            if response.status not in ACKNOWLEDGED:
+                return f"the {kind} of {bucket} cannot be changed: {response.status} {response.body[:200]!r}"
+            there[kind] = word
+        for kind, word in there.items():
+            found = await ask_one("GET", f"{bucket}?{kind}", None)
+            if word.encode() not in found.body:
+                return f"the {kind} of {bucket} was set to {word}, beside another change, and is {found.body[:300]!r}"
+    return ""
+
+
+def _word(kind: str, number: int, rng: random.Random) -> str:
+    return rng.choice(("Enabled", "Suspended")) if kind == "versioning" else f"round-{number}"
+
+
 class SettingsRace(Workload):
-    """The tag counts upwards, a step about every `settings_every_s`."""
+    """The tag counts upwards, a step about every `settings_every_s`.
+
+    Nodes serve buckets from read leases, which leave no event for each read. So only clients can tell that none is
+    stale.
+    """
 
     def __init__(self, shared: Shared, duration_s: float) -> None:
         self._duration_s = duration_s

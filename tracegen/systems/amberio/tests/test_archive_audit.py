@@ -5,8 +5,8 @@ import pytest
 from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation, OperationKind
 from checker.operations import Outcome
-from tracegen.core.cluster import Change, Held
-from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
+from tracegen.core.cluster import ArchiveChange, ArchiveEntry
+from tracegen.systems.amberio.archive.audit import Current, Past, acknowledged_too_early, compare
 from tracegen.systems.amberio.scenario import ArchiveShape, ModeRule
 
 KEYS = ArchiveKeys("cluster/", "run/")
@@ -16,38 +16,46 @@ LIVE = {"run/k": Current(3, "abc", 10)}
 
 def test_an_archive_that_holds_what_clients_may_read_has_no_difference() -> None:
     current = LIVE | {"run/gone": Current(2, None), "run/none/x": Current(5, "xyz", 1)}
-    assert compare(current, {"cluster/run/k": Held(10, "abc", 3)}, SHAPE, KEYS) == []
+    assert compare(current, {"cluster/run/k": ArchiveEntry(10, "abc", 3)}, SHAPE, KEYS) == []
     # a change that leaves the bytes the same need not be shipped
-    assert compare(LIVE, {"cluster/run/k": Held(10, "abc", 2)}, SHAPE, KEYS) == []
+    assert compare(LIVE, {"cluster/run/k": ArchiveEntry(10, "abc", 2)}, SHAPE, KEYS) == []
 
 
 @pytest.mark.parametrize(
     ("current", "held", "expected"),
     [
         (LIVE, {}, "run/k is at generation 3, and the archive does not hold it"),
-        (LIVE, {"run/k": Held(10, "other", 3)}, "run/k is at generation 3 with 10 bytes, and the archive holds other"),
-        (LIVE, {"run/k": Held(9, "abc", 3)}, "run/k is at generation 3 with 10 bytes, and the archive holds other"),
-        (LIVE, {"run/k": Held(10, "abc", 4)}, "run/k is at generation 3, and the archive is ahead: 4"),
-        (LIVE, {"run/k": Held(10, "abc", None)}, "run/k is in the archive without its generation"),
+        (
+            LIVE,
+            {"run/k": ArchiveEntry(10, "other", 3)},
+            "run/k is at generation 3 with 10 bytes, and the archive holds other",
+        ),
+        (
+            LIVE,
+            {"run/k": ArchiveEntry(9, "abc", 3)},
+            "run/k is at generation 3 with 10 bytes, and the archive holds other",
+        ),
+        (LIVE, {"run/k": ArchiveEntry(10, "abc", 4)}, "run/k is at generation 3, and the archive is ahead: 4"),
+        (LIVE, {"run/k": ArchiveEntry(10, "abc", None)}, "run/k is in the archive without its generation"),
         (
             {"run/k": Current(4, None)},
-            {"run/k": Held(10, "abc", 3)},
+            {"run/k": ArchiveEntry(10, "abc", 3)},
             "run/k was deleted as generation 4, and the archive",
         ),
         (
             {"run/none/x": Current(1, "abc", 10)},
-            {"run/none/x": Held(10, "abc", 1)},
+            {"run/none/x": ArchiveEntry(10, "abc", 1)},
             "run/none/x has mode none, and the",
         ),
         (
             {},
-            {"run/ghost": Held(1, "abc", 1)},
+            {"run/ghost": ArchiveEntry(1, "abc", 1)},
             "the archive holds cluster/run/ghost: clients find nothing there, nor that it was deleted",
         ),
-        ({}, {"elsewhere": Held(1, "abc", 1)}, "the archive holds cluster/elsewhere: no node has such a key"),
+        ({}, {"elsewhere": ArchiveEntry(1, "abc", 1)}, "the archive holds cluster/elsewhere: no node has such a key"),
     ],
 )
-def test_each_difference_is_reported(current: dict[str, Current], held: dict[str, Held], expected: str) -> None:
+def test_each_difference_is_reported(current: dict[str, Current], held: dict[str, ArchiveEntry], expected: str) -> None:
     (line,) = compare(current, {KEYS.prefix + path: each for path, each in held.items()}, SHAPE, KEYS)
     assert line.startswith(expected)
 
@@ -55,7 +63,7 @@ def test_each_difference_is_reported(current: dict[str, Current], held: dict[str
 def past(*changes: tuple[float, str, int | None]) -> Past:
     """Changes: second of the run, path, and generation; None for a deletion."""
     arrived = (
-        Change(100.0 + at_s, KEYS.prefix + path, number, f"e{number}" if number else None)
+        ArchiveChange(100.0 + at_s, KEYS.prefix + path, number, f"e{number}" if number else None)
         for at_s, path, number in changes
     )
     return Past(arrived, KEYS.prefix, 100.0)
@@ -75,7 +83,7 @@ def test_an_older_object_over_a_newer_one_is_a_step_back_and_one_that_was_gone_m
 
 def test_a_late_write_may_take_bytes_that_came_again_for_those_that_it_saw() -> None:
     def changes(*etags: tuple[int, str]) -> Past:
-        return Past((Change(at, "run/k", number, etag) for at, (number, etag) in enumerate(etags)), "", 0.0)
+        return Past((ArchiveChange(at, "run/k", number, etag) for at, (number, etag) in enumerate(etags)), "", 0.0)
 
     assert changes((1, "empty"), (3, "empty"), (2, "two")).steps_back() == []
     assert changes((1, "one"), (3, "empty"), (2, "two")).steps_back() != []

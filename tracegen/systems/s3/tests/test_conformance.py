@@ -1,4 +1,4 @@
-"""The certifier is certified: a correct store is never accused, and each broken promise is found and named."""
+"""A correct store passes the conformance test, and each broken promise is found and named."""
 
 import itertools
 import json
@@ -82,7 +82,7 @@ def run(*options: str) -> Result:
     return CliRunner().invoke(app, arguments, env=KEYS, catch_exceptions=False)
 
 
-def certified(*options: str) -> Verdict:
+def conformance_of(*options: str) -> Verdict:
     result = run("--json", *options)
     assert result.stdout, result.stderr
     verdict = msgspec.json.decode(result.stdout, type=Verdict)
@@ -90,8 +90,8 @@ def certified(*options: str) -> Verdict:
     return verdict
 
 
-def certify(server: Server, *options: str) -> Verdict:
-    return certified("--endpoint", server.url, *options)
+def check_store(server: Server, *options: str) -> Verdict:
+    return conformance_of("--endpoint", server.url, *options)
 
 
 def not_held(verdict: Verdict) -> dict[str, str]:
@@ -105,7 +105,7 @@ def result_of(verdict: Verdict, promise: str) -> str:
 
 def test_a_correct_store_keeps_every_promise_and_tlc_agrees() -> None:
     with serving() as server:
-        verdict = certify(server, "--tlc", "--operations", "600")
+        verdict = check_store(server, "--tlc", "--operations", "600")
     assert server.bucket.is_empty
     assert not_held(verdict) == {"durable-writes": "not observable"}
     assert {verdict.check(name).status for name in PROFILES} == {"accepted"}
@@ -118,20 +118,20 @@ def test_a_correct_store_keeps_every_promise_and_tlc_agrees() -> None:
 @pytest.mark.parametrize(("clients", "operations"), [("2", "200"), ("200", "5001")])
 def test_few_or_many_clients_observe_every_promise(clients: str, operations: str) -> None:
     with serving() as server:
-        verdict = certify(server, "--clients", clients, "--operations", operations)
+        verdict = check_store(server, "--clients", clients, "--operations", operations)
     assert not_held(verdict) == {"durable-writes": "not observable"}
 
 
 def test_two_addresses_that_do_not_share_their_writes_are_found_out() -> None:
     with serving() as one, serving() as other:
-        verdict = certify(one, "--endpoint", other.url, "--bucket", "b")
+        verdict = check_store(one, "--endpoint", other.url, "--bucket", "b")
     assert {"read-after-write", "list-after-write", "one-creator"} <= set(verdict.refused_by)
 
 
 def witnessed_history(flaw: str) -> list[Call]:
     """Certify a flawed store, and return the calls of the folder that shows the flaw."""
     with serving(flaw) as server:
-        verdict = certify(server)
+        verdict = check_store(server)
     assert set(verdict.refused_by) - (CONSEQUENCES.get(flaw, set()) - {flaw}) == {flaw}
     assert 1 <= len(verdict.check(flaw).anomalies[0].witness) <= 4, flaw
     assert server.bucket.is_empty, flaw
@@ -140,7 +140,7 @@ def witnessed_history(flaw: str) -> list[Call]:
 
 
 @pytest.mark.parametrize("flaw", QUICK)
-def test_a_store_with_a_flaw_is_accused_of_just_that(flaw: str) -> None:
+def test_a_store_with_a_flaw_is_refused_for_just_that(flaw: str) -> None:
     assert witnessed_history(flaw)
 
 
@@ -157,29 +157,29 @@ def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
 def test_a_kill_shows_whether_writes_are_durable(flaw: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tracegen.cli.s3.FAULT_S", 0.3)
     Path("small.py").write_text(PLUGIN)
-    verdict = certified("--break", "small.py", "--set", f"flaw={flaw}")
+    verdict = conformance_of("--break", "small.py", "--set", f"flaw={flaw}")
     assert "kill" in {fault.kind or fault.name for fault in read_history(Path(verdict.run)).faults}
     assert result_of(verdict, "durable-writes") == ("refused" if flaw else "accepted")
     assert bool(verdict.refused_by) == bool(flaw)
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 8))])
-def test_lost_late_and_throttled_requests_accuse_nobody_and_leave_nothing_behind(seed: int) -> None:
+def test_lost_late_and_throttled_requests_break_no_promise_and_leave_nothing_behind(seed: int) -> None:
     draw = random.Random(seed)
     with serving() as server:
         server.bucket.is_versioned = seed % 2 == 0
         server.trouble = lambda number, _: draw.choice(OUTAGES) if number > 1 and draw.random() < 0.1 else None
-        verdict = certify(server, "--bucket", "b", "--operations", "700", "--tlc" if seed == 2 else "--no-tlc")
+        verdict = check_store(server, "--bucket", "b", "--operations", "700", "--tlc" if seed == 2 else "--no-tlc")
     assert verdict.refused_by == () and int(verdict.about["unanswered"]) > 30
     assert verdict.check("tlc-replay").status != "refused"
     assert server.bucket.is_empty
 
 
-def test_a_proxy_that_sends_its_own_errors_accuses_nobody() -> None:
+def test_a_proxy_that_sends_its_own_errors_break_no_promise() -> None:
     pages = [Response(404, b"<html>no backend</html>"), error(404, "NoSuchBucket"), error(403, "ExpiredToken")]
     with serving() as server:
         server.trouble = lambda number, _: pages[number % 3] if number % 7 == 0 and number < 180 else None
-        assert certify(server).refused_by == ()
+        assert check_store(server).refused_by == ()
 
 
 @pytest.mark.parametrize(("outage_s", "why"), [(0, "has failed every request"), (600, "requests failed")])
@@ -213,7 +213,7 @@ def test_a_given_bucket_keeps_its_objects_and_its_settings_even_if_lists_ignore_
     with serving() as server:
         server.bucket.versions["precious"] = [Version(b"x")]
         server.trouble = lambda _, message: message.query.update(prefix="")
-        verdict = certify(server, "--bucket", "b")
+        verdict = check_store(server, "--bucket", "b")
     assert [key for key, versions in server.bucket.versions.items() if versions] == ["precious"]
     assert not server.bucket.is_versioned
     assert result_of(verdict, "version-order") == "not observable"
@@ -249,7 +249,7 @@ def test_a_store_cannot_put_markup_or_shell_lines_into_the_report() -> None:
     with serving() as server:
         hostile = Response(412, b"<Error><Code>&lt;script>&#13;reboot&#10;reboot</Code></Error>")
         server.trouble = lambda _, message: hostile if "if-match" in message.headers else None
-        page = Path(certify(server).run, "report.html").read_text()  # like a browser, it reads CR as a newline
+        page = Path(check_store(server).run, "report.html").read_text()  # like a browser, it reads CR as a newline
     assert "reboot" in page and "\nreboot" not in page and "<script>" not in page
 
 
@@ -270,7 +270,7 @@ def test_conditions_that_are_not_offered_fail_only_the_applications_that_need_th
 
     with serving() as server:
         server.trouble = unsupported
-        verdict = certify(server)
+        verdict = check_store(server)
         assert run("--endpoint", server.url, "--for", "slatedb").exit_code == 1
         assert run("--endpoint", server.url, "--for", "thanos").exit_code == 0
     assert verdict.refused_by == () and result_of(verdict, "one-creator") == "not offered"
@@ -280,7 +280,7 @@ def test_the_reports_and_the_kept_history_show_the_flaw_and_the_curl_lines_repea
     if subprocess.run([ROOT / "ci" / "debian-packages", "curl"]).returncode:
         pytest.skip("curl is not installed")
     with serving("exact-ranges") as server:
-        verdict = certify(server, "--junit", "junit.xml")
+        verdict = check_store(server, "--junit", "junit.xml")
         (script,) = (failure.text or "" for failure in ElementTree.parse("junit.xml").iter("failure"))
         shell = subprocess.run(["bash", "-c", script], env={**KEYS, "PATH": os.environ["PATH"]}, capture_output=True)
     assert "range: bytes=0-49" in script and b"content-range: bytes 0-50/" in shell.stdout

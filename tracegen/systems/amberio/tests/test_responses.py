@@ -8,10 +8,9 @@ import pytest
 
 from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Connection, Response
-from tracegen.systems.amberio.workload.asked import Read
+from tracegen.systems.amberio.workload.exchange import UNCONDITIONAL, Read, read_headers, read_result
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3
-from tracegen.systems.amberio.workload.shapes import UNCONDITIONAL, read_headers, read_result
 
 BODY = b"0123456789"
 PAGE = """<R xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsTruncated>{more}</IsTruncated>
