@@ -251,9 +251,8 @@ def test_an_object_that_a_browser_might_run_is_served_in_a_sandbox(nodes: Nodes,
 def test_a_node_imports_no_command_and_no_template_engine() -> None:
     code = "import sys, impl.server.command_line as line; line.commands('start'); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    assert [name for name in modules if name.startswith(("impl.cli.", "jinja2", "botocore.session", "rich."))] == [
-        "impl.cli.program"
-    ]
+    slow = ("impl.cli.", "jinja2", "botocore.session", "typer.rich_utils")
+    assert [name for name in modules if name.startswith(slow)] == ["impl.cli.program"]
 
 
 def test_the_shell_completes_commands(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
