@@ -20,6 +20,7 @@ from prometheus_client import Metric
 from impl.access.auth.verifier import Verifier
 from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
 from impl.api.grpc.metrics import GrpcMetrics
+from impl.api.http.connection import Http2Server
 from impl.api.http.exchange import METHODS, Operation, Request, Response
 from impl.api.http.frontend import Frontend
 from impl.api.http.listener import Listener, ServerName, listen
@@ -119,9 +120,8 @@ class SocketListeners(Job):
             listeners.append(await self._listen(router, self._closing, for_nodes=True))
         router = self._client_router(server, routes)
         self._frontends.append(router.frontend)
-        if self._settings.grpc.enabled:
-            await self._start_grpc(server, router.frontend, routes)
-        self._for_clients = await self._listen(router, self._closing, for_nodes=False)
+        grpc = await self._start_grpc(server, router.frontend, routes) if self._settings.grpc.enabled else None
+        self._for_clients = await self._listen(router, self._closing, for_nodes=False, http2=grpc)
         self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
         if self._tls is not None and me.tls_bind_addr is not None:
             await self._for_clients.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, self._tls)
@@ -193,7 +193,9 @@ class SocketListeners(Job):
         upgrades, has_tls = {} if links is None else {TARGET: links}, self._settings.peer_tls is not None
         return Router(routes, frontend, upgrades=upgrades, upgrades_tls=has_tls, vital=MONITORING)
 
-    async def _listen(self, router: Router, closing: AsyncExitStack, *, for_nodes: bool) -> Listener:
+    async def _listen(
+        self, router: Router, closing: AsyncExitStack, *, for_nodes: bool, http2: Http2Server | None = None
+    ) -> Listener:
         me, peer_tls = self._config.me, self._settings.peer_tls
         if for_nodes and me.peer_bind_addr is not None:
             tls = None if peer_tls is None else peer_context(peer_tls, is_server=True)
@@ -201,7 +203,7 @@ class SocketListeners(Job):
                 router, self._http_server, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls
             )
         else:
-            listener = await listen(router, self._http_server, me.bind_addr.host, me.bind_addr.port)
+            listener = await listen(router, self._http_server, me.bind_addr.host, me.bind_addr.port, http2=http2)
         closing.push_async_callback(listener.drain, 0)
         return listener
 
@@ -215,7 +217,7 @@ class SocketListeners(Job):
         self._closing.push_async_callback(asyncio.to_thread, spans.close)
         return spans.around(routes)
 
-    async def _start_grpc(self, server: Server, frontend: Frontend, routes: Sequence[Route]) -> None:
+    async def _start_grpc(self, server: Server, frontend: Frontend, routes: Sequence[Route]) -> Http2Server:
         """Serve gRPC on the connections of `frontend`, through the route that serves S3 there."""
         with importing("grpc"):
             from impl.api.grpc.server import GrpcServer
@@ -225,7 +227,7 @@ class SocketListeners(Job):
         self._grpc_metrics = grpc.metrics
         self._draining.append(grpc.stop)
         self._closing.push_async_callback(grpc.stop, 0)
-        await grpc.start()
+        return await grpc.start()
 
     async def _open_block_ports(self, gateway: Gateway) -> None:
         """Serve each block protocol that this node has an address for."""

@@ -17,6 +17,7 @@ from impl.api.grpc.object_store import Method, ObjectStore
 from impl.api.grpc.relay import LOOPBACK, Relays
 from impl.api.grpc.statuses import Refused
 from impl.api.http.admission import InProgress
+from impl.api.http.connection import Http2Server
 from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_responses import describe
@@ -68,11 +69,11 @@ class GrpcServer:
             self._add(name, standard.REFLECTION, {"ServerReflectionInfo": standard.reflect}, reserved)
         self.metrics = GrpcMetrics(ordinary.in_progress, self._relays.by_peer)
 
-    async def start(self) -> None:
-        """Serve from now on."""
+    async def start(self) -> Http2Server:
+        """Start the server. It serves the connections that are given to the result."""
         logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         await self._server.start()
-        self._frontend.http2 = self._relays.take_over
+        return self._relays.take_over
 
     async def stop(self, drain_s: float) -> None:
         """Send clients elsewhere, and let their calls finish for `drain_s` seconds."""

@@ -49,12 +49,16 @@ class HttpStream(Protocol):
 
 HttpServer = Callable[["Connection"], HttpStream]
 """Begins to serve HTTP/1 on a connection."""
+Http2Server = Callable[[asyncio.Transport, str, bytes], None]
+"""Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
 
 
 class Connection(asyncio.Protocol, ClientSocket):
     """The node's side of one client connection. `is_http2`: its port serves nothing else."""
 
-    def __init__(self, router: Router, server: HttpServer, is_http2: bool = False) -> None:
+    def __init__(
+        self, router: Router, server: HttpServer, http2: Http2Server | None = None, is_http2: bool = False
+    ) -> None:
         self.frontend = frontend = router.frontend
         self.exchange: Exchange | None = None
         self.is_closed = False
@@ -62,8 +66,9 @@ class Connection(asyncio.Protocol, ClientSocket):
         """Done unless the client must first read more of what was sent."""
         self.writable.set_result(None)
         self._router = router
+        self._http2 = http2
         self._is_http2 = is_http2
-        self._opening = None if frontend.http2 is None else b""  # the first bytes, until they show the protocol
+        self._opening = None if http2 is None else b""  # the first bytes, until they show the protocol
         self._transport: asyncio.Transport = None  # type: ignore[assignment]  # set before anything else is called
         self._is_paused = False
         self._received_s = self._head_since_s = self._idle_since_s = self._closed_s = frontend.now_s
@@ -239,10 +244,10 @@ class Connection(asyncio.Protocol, ClientSocket):
             self.close()
 
     def _choose_protocol(self, opening: bytes) -> None:
-        assert self.frontend.http2 is not None
+        assert self._http2 is not None
         if self._is_http2 or opening.startswith(HTTP2_METHOD):
             self.connection_lost(None)
-            self.frontend.http2(self._transport, self.source_ip, opening)
+            self._http2(self._transport, self.source_ip, opening)
         elif HTTP2_METHOD.startswith(opening):
             self._opening = opening
         else:

@@ -1,6 +1,5 @@
 """What the connections of a node share: limits, counters, a coarse clock, and the list of them."""
 
-import asyncio
 import itertools
 from collections.abc import Callable
 from email.utils import formatdate
@@ -34,9 +33,6 @@ class OpenConnection(Admitted, Protocol):
     def drain(self) -> None: ...
 
 
-TakeOver = Callable[[asyncio.Transport, str, bytes], None]
-
-
 class Frontend:
     """The state that all clients of a listener share, whether they speak HTTP or gRPC.
 
@@ -61,8 +57,6 @@ class Frontend:
         self.clock = clock
         self.limits = limits
         self.before_bytes = before_bytes
-        self.http2: TakeOver | None = None
-        """Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
         self.connections = Admission[OpenConnection](limits.connections_max, limits.connections_per_address_max)
         self.unread = Unread(limits.unread_bytes_max)
         self.requests = InProgress(limits.requests_max)

@@ -14,8 +14,8 @@ import structlog
 
 from impl.api.http.accelerator import accelerator
 from impl.api.http.accepting import Port
-from impl.api.http.connection import Connection
-from impl.api.http.frontend import SWEEP_S
+from impl.api.http.connection import Connection, Http2Server
+from impl.api.http.frontend import SWEEP_S, Frontend
 from impl.api.http.router import Router
 from impl.api.http.tornado_server import tornado_server
 from impl.background import BackgroundTask, every
@@ -38,10 +38,15 @@ class Listener:
     """
 
     def __init__(
-        self, router: Router, server: ServerName, name: str, tls: ssl.SSLContext | None, sockets: list[socket.socket]
+        self,
+        frontend: Frontend,
+        new_connection: Callable[..., Connection],
+        name: str,
+        tls: ssl.SSLContext | None,
+        sockets: list[socket.socket],
     ) -> None:
-        self._frontend = frontend = router.frontend
-        self._new_connection = partial(Connection, router, SERVERS[server](router))
+        self._frontend = frontend
+        self._new_connection = new_connection
         self._ports = [Port(self._new_connection, tls, sockets)]
         self.time_limits = BackgroundTask(
             f"time limits at {name}", self._tick, every(frontend.clock, SWEEP_S), waits_first=True
@@ -59,7 +64,7 @@ class Listener:
         self._ports.append(Port(self._new_connection, tls, await _open("tls_bind_addr", host, port)))
 
     async def add_grpc(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-        """Open another port, all of whose connections go to `Frontend.http2`. Raises ConfigError as `listen` does."""
+        """Open another port, all of whose connections speak HTTP/2. Raises ConfigError as `listen` does."""
         sockets = await _open("grpc_bind_addr", host, port)
         self._ports.append(Port(partial(self._new_connection, is_http2=True), tls, sockets))
 
@@ -92,14 +97,21 @@ class Listener:
 
 
 async def listen(
-    router: Router, server: ServerName, host: str, port: int, name: str = "bind_addr", tls: ssl.SSLContext | None = None
+    router: Router,
+    server: ServerName,
+    host: str,
+    port: int,
+    name: str = "bind_addr",
+    tls: ssl.SSLContext | None = None,
+    http2: Http2Server | None = None,
 ) -> Listener:
     """Serve a router at a port, with TLS if `tls` is given. `name` is its configuration field.
 
     Raises ConfigError, with the address and what to do, if the port cannot be opened.
     """
     _allow_files(router.frontend.limits.connections_max + FILES_BESIDE)
-    return Listener(router, server, name, tls, await _open(name, host, port))
+    new_connection = partial(Connection, router, SERVERS[server](router), http2)
+    return Listener(router.frontend, new_connection, name, tls, await _open(name, host, port))
 
 
 def _allow_files(wanted: int) -> None:
