@@ -71,8 +71,8 @@ def conclusion(verdict: Verdict) -> str:
     """What the status means, in a few words."""
     if verdict.status == "accepted":
         return verdict.scope.claim(verdict.replay.spec) if verdict.replay.spec else "no anomaly was found"
-    found = sum((Counter(check.anomaly_counts) for check in verdict.required), Counter[str]())
-    return _counted(found) or "there is no verdict on this run"
+    found = [f"{sum(verdict.check(name).anomaly_counts.values()):,} in {name}" for name in verdict.refused_by]
+    return f"anomalies: {', '.join(found)}" if found else "there is no verdict on this run"
 
 
 def result(check: Check) -> str:

@@ -12,10 +12,10 @@ import mmap
 import re
 from array import array
 from bisect import bisect_right
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, Protocol, cast
+from typing import Any, Final, Protocol, TypeVar, cast
 
 import msgspec
 
@@ -29,6 +29,7 @@ ONLY_KEY: Final = "all events"
 """The key of the one behaviour that there is without split_by."""
 CHUNK_BYTES: Final = 1 << 20
 COMMON_FIELDS: Final = frozenset(("node", "incarnation", "seq", "time_ms", "event", "cause"))
+_View = TypeVar("_View")
 _FILE_NAME = re.compile(r"^(?P<node>.+)\.(?P<incarnation>[0-9]+)\.ndjson$")
 
 
@@ -216,19 +217,43 @@ def load(run_dir: Path, manifest: Manifest) -> Traces:
     return traces
 
 
-def _files(run_dir: Path) -> list[TraceFile]:
-    folder = run_dir / "traces"
-    if not folder.is_dir():
-        raise CannotCheck(f"{run_dir}: is no run directory: it has no folder traces/ with the nodes' files")
+def trace_files(folder: Path) -> list[TraceFile]:
+    """The files in a folder of traces, by node and incarnation; not loaded. Raises CannotCheck for a wrong name."""
     files = []
     for path in folder.glob("*.ndjson"):
         named = _FILE_NAME.match(path.name)
         if named is None:
             raise CannotCheck(f"{path}: a trace file must be named <node>.<incarnation>.ndjson")
         files.append(TraceFile(path, named["node"], int(named["incarnation"]), 0))
-    if not files:
-        raise CannotCheck(f"{folder}: there is no *.ndjson file, so there is nothing to check")
     return sorted(files, key=lambda file: (file.node, file.incarnation))
+
+
+def select_events(file: Path, kinds: Iterable[str], view: type[_View]) -> Iterator[_View]:
+    """The events of these kinds in a file's whole lines, without loading the others. Raises CannotCheck."""
+    text, decode = file.read_bytes(), msgspec.json.Decoder(view).decode
+    # a pattern that begins with a literal is several times faster than one that matches from the start of each line
+    for found in re.finditer(rf'"event": ?"(?:{"|".join(map(re.escape, kinds))})".*\n'.encode(), text):
+        start = text.rfind(b"\n", 0, found.start()) + 1
+        try:
+            yield decode(text[start : found.end()])
+        except msgspec.MsgspecError as error:
+            number = text.count(b"\n", 0, start) + 1
+            raise CannotCheck(f"{file}:{number}: {error}") from None
+
+
+def run_events(folder: Path, kinds: Collection[str], view: type[_View]) -> Iterator[_View]:
+    """The same for all files in a folder of traces."""
+    for file in trace_files(folder):
+        yield from select_events(file.path, kinds, view)
+
+
+def _files(run_dir: Path) -> list[TraceFile]:
+    folder = run_dir / "traces"
+    if not folder.is_dir():
+        raise CannotCheck(f"{run_dir}: is no run directory: it has no folder traces/ with the nodes' files")
+    if not (files := trace_files(folder)):
+        raise CannotCheck(f"{folder}: there is no *.ndjson file, so there is nothing to check")
+    return files
 
 
 def _nodes(run_dir: Path, manifest: Manifest, files: Sequence[TraceFile]) -> list[str]:

@@ -246,7 +246,7 @@ def instead(kind: str, field: str, value: Any, false: str = "", **where: str) ->
 
 
 def change(kind: str) -> list[Alteration]:
-    """The fields of a Claim or a Propose that describe the operation that it carries out."""
+    """The fields of a Claim or a Propose that describe the operation that it executes."""
     outcome = f"{kind}_outcome(e) = "
     put = {"operation": "put", "outcome": "applied"}
     return [
@@ -406,7 +406,7 @@ ALTERATIONS: Final[list[Alteration]] = [
         if each.variant == "another"
     ),
     *(each.where(lambda site: site.fields["found_generation"] > 1) for each in carried("Probe", "found_generation")),
-    Alteration("Probe", "found_generation", "one where it is a stranger's", lambda site: 1, rule="causes").where(
+    Alteration("Probe", "found_generation", "one where it is another writer's", lambda site: 1, rule="causes").where(
         lambda site: site.fields["found_generation"] == 0
     ),
     Alteration("Probe", "found_generation", "none", lambda site: 0, rule="causes"),

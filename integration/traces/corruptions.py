@@ -186,8 +186,8 @@ def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None
     if variant == "one less":
         return corruption(others, "causes", "must have as causes")
     if variant == "another kind":
-        strangers = [other for other in of_its_node if other.kind not in may_cause]
-        return corruption([strangers[0], *others], "causes", "may be caused by") if strangers else None
+        unrelated = [other for other in of_its_node if other.kind not in may_cause]
+        return corruption([unrelated[0], *others], "causes", "may be caused by") if unrelated else None
     names = may_cause[first.kind].values()
     copies = [
         other

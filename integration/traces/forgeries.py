@@ -14,10 +14,10 @@ from integration.traces.alterations import FRESH_ROUND, NODES
 from integration.traces.corruptions import ACCEPTOR
 from integration.traces.recombination import Behaviour, TraceEntry
 
-STRANGER: Final = "n4"
+NON_REPLICA: Final = "n4"
 """A node of the cluster that is not a replica of the path."""
 
-CLUSTER: Final = (*NODES, STRANGER)
+CLUSTER: Final = (*NODES, NON_REPLICA)
 BETWEEN: Final = 0.25
 
 
@@ -65,7 +65,7 @@ def _other(node: str) -> str:
 # -- acceptors that are not replicas -----------------------------------------------------------------------------------
 
 
-def of_a_stranger(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
+def of_a_non_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     """The first thing that a replica did, done by a node that is not a replica."""
     if entry.fields["was_promised"] is not None or entry.fields["was_accepted"] is not None:
         return None
@@ -74,13 +74,13 @@ def of_a_stranger(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
     if named is None:
         return None  # no event has named the replicas yet
     entry.causes = [*entry.causes, named]
-    entry.node, entry.incarnation = STRANGER, 1
+    entry.node, entry.incarnation = NON_REPLICA, 1
     return entry
 
 
 def for_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
     """A refusal by a node that is no replica and has promised nothing: only the null ballot does not exceed that."""
-    entry.node, entry.incarnation = STRANGER, 1
+    entry.node, entry.incarnation = NON_REPLICA, 1
     entry.fields |= {"step": "prepare", "ballot": None}
     entry.fields |= {"was_promised": None, "was_accepted": None, "was_generation": 0}
     return entry
@@ -248,11 +248,11 @@ def _proposal(behaviour: Behaviour, ballot: Any) -> TraceEntry:
 
 
 _FORGERIES: Final[list[tuple[str, str, str, str, Make]]] = [
-    ("a promise of a stranger", "Promise", "MayVote(r)", "Promise", of_a_stranger),
-    ("an acceptance of a stranger", "Accept", "MayVote(r)", "Accept", of_a_stranger),
-    ("a report of a stranger", "Report", "MayVote(r)", "Report", of_a_stranger),
+    ("a promise of a non-replica", "Promise", "MayVote(r)", "Promise", of_a_non_replica),
+    ("an acceptance of a non-replica", "Accept", "MayVote(r)", "Accept", of_a_non_replica),
+    ("a report of a non-replica", "Report", "MayVote(r)", "Report", of_a_non_replica),
     ("an acceptance below the promise", "Accept", "b >= promised[r]", "Accept", below_its_promise),
-    ("a refusal of a stranger, for no ballot", "Refuse", "MayVote(r)", "Refuse", for_no_ballot),
+    ("a refusal of a non-replica, for no ballot", "Refuse", "MayVote(r)", "Refuse", for_no_ballot),
     ("a refusal of what is not promised", "Refuse", "b <= promised[r]", "Refuse", of_what_is_not_promised),
     (
         "a refusal to accept what is promised",

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import pairwise
 from typing import Any, Final
 
-from integration.traces.forgeries import STRANGER, Forgery
+from integration.traces.forgeries import NON_REPLICA, Forgery
 from integration.traces.healing_traces import GATHERING, LATE_ROUND, LOST, OTHERS, HealingBuilder
 from integration.traces.tiering_traces import A, B
 
@@ -67,9 +67,9 @@ def _rejoin(instead: dict[str, Any], trace: HealingBuilder) -> None:
 
 
 @_against("Adopt", "MayVote(r)")
-def an_adoption_by_a_stranger(trace: HealingBuilder) -> None:
+def an_adoption_by_a_non_replica(trace: HealingBuilder) -> None:
     trace.write(A)
-    trace.adopt(STRANGER, trace.report("n1"))
+    trace.adopt(NON_REPLICA, trace.report("n1"))
 
 
 @_against("Adopt", "promised[r] <= b")
@@ -99,9 +99,9 @@ def a_collection_while_a_replica_has_the_object(trace: HealingBuilder) -> None:
 
 
 @_against("Floor", "MayVote(r)")
-def a_floor_at_a_stranger(trace: HealingBuilder) -> None:
+def a_floor_at_a_non_replica(trace: HealingBuilder) -> None:
     trace.prepare()
-    trace.floor(STRANGER, [1, "n1"], 1)
+    trace.floor(NON_REPLICA, [1, "n1"], 1)
 
 
 @_against("Floor", "b # None")
@@ -265,9 +265,9 @@ def fewer_generations_than_were_taken_over(trace: HealingBuilder) -> None:
 
 
 @_against("Rejoin", "r \\in")
-def a_rejoin_by_a_stranger(trace: HealingBuilder) -> None:
+def a_rejoin_by_a_non_replica(trace: HealingBuilder) -> None:
     trace.write(A)
-    trace.rejoin(trace.prepare(STRANGER))
+    trace.rejoin(trace.prepare(NON_REPLICA))
 
 
 @_against("Rejoin", "b = used[r]")

@@ -7,7 +7,7 @@ lost disk like any other.
 from collections.abc import Sequence
 from typing import Any, Final
 
-from integration.traces.forgeries import CLUSTER, STRANGER
+from integration.traces.forgeries import CLUSTER, NON_REPLICA
 from integration.traces.recombination import TraceEntry
 from integration.traces.tiering_traces import NODES, A, B, Node, TraceBuilder, group
 
@@ -23,7 +23,7 @@ class HealingBuilder(TraceBuilder):
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
-        self.nodes[STRANGER] = Node()
+        self.nodes[NON_REPLICA] = Node()
 
     def lose(self, node: str = LOST) -> TraceEntry:
         self.nodes[node] = Node()

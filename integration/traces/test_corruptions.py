@@ -80,8 +80,8 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> list[Behaviour]:
     folder = tmp_path_factory.mktemp("runs")
     processes = run_of_processes(folder / "processes", SCENARIO)
     simulated = run_of_simulator(folder / "simulated", WITH_KILLS)
-    stories = [trace.behaviour() for trace in tiering_traces()]
-    return [*behaviours(processes), *behaviours(simulated, later=1), *stories]
+    handwritten = [trace.behaviour() for trace in tiering_traces()]
+    return [*behaviours(processes), *behaviours(simulated, later=1), *handwritten]
 
 
 @pytest.fixture(scope="module")

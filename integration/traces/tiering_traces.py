@@ -398,7 +398,7 @@ def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
     return trace
 
 
-def a_stranger_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder:
+def another_writer_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder:
     ship, _ = trace.archive(trace.write(A))
     deleted = trace.write(None)
     probe = trace.probe("n1", deleted, FOREIGN)
@@ -419,5 +419,5 @@ _VALID: Final = (
     response_lost,
     same_bytes_again,
     taken_away_from_outside,
-    a_stranger_replaces_what_is_deleted,
+    another_writer_replaces_what_is_deleted,
 )

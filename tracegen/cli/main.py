@@ -1,15 +1,8 @@
 """Break a cluster on purpose, and record what happened for `checker`."""
 
-import inspect
-from collections.abc import Callable, Mapping
-from functools import wraps
-from importlib.metadata import version
-from typing import Annotated, Final
+from typing import Final
 
-import typer
-
-from checker.progress import Progress
-from checker.terminal import echo
+from checker.cli.program import Groups, program
 from tracegen.cli.block import block_command
 from tracegen.cli.clean import clean_command
 from tracegen.cli.exit_codes import EXIT_CODES
@@ -21,11 +14,8 @@ from tracegen.cli.shrink import shrink_command
 from tracegen.cli.sim import sim_command
 from tracegen.cli.soak import replay_command, soak_command
 from tracegen.core.errors import HarnessError
-from tracegen.runner.checking import UNCHECKED
 
-Command = Callable[..., None]
-
-GROUPS: Final[Mapping[str, Mapping[str, Command]]] = {
+GROUPS: Final[Groups] = {
     "Run a scenario": {"demo": demo_command, "run": run_command, "scenarios": scenarios_command},
     "Search for bugs": {"sim": sim_command, "soak": soak_command, "mutants": mutants_command},
     "After a run": {"replay": replay_command, "shrink": shrink_command, "clean": clean_command},
@@ -36,41 +26,4 @@ GROUPS: Final[Mapping[str, Mapping[str, Command]]] = {
     },
 }
 
-app = typer.Typer(
-    no_args_is_help=True, add_completion=False, help=__doc__, context_settings={"help_option_names": ["-h", "--help"]}
-)
-
-
-def _print_version(is_wanted: bool) -> None:
-    if is_wanted:
-        echo(f"tracegen {version('amberio')}")
-        raise typer.Exit
-
-
-@app.callback()
-def _options(
-    _: Annotated[bool, typer.Option("--version", callback=_print_version, help="Show the version and exit.")] = False,
-) -> None:
-    pass
-
-
-def _register(group: str, name: str, command: Command) -> None:
-    """Add a command. It shows progress, and reports a HarnessError without a stack trace."""
-
-    @wraps(command)
-    def reporting(**options: object) -> None:
-        try:
-            with Progress(name):
-                command(**options)
-        except HarnessError as error:
-            echo(f"tracegen: {error}", err=True)
-            raise typer.Exit(UNCHECKED) from None
-
-    paragraphs = (inspect.getdoc(command) or "").split("\n\n")
-    text = "\n\n".join(each.lstrip("\b\n") if "Example:" in each else each.replace("\n", " ") for each in paragraphs)
-    app.command(name, help=text, epilog=str(EXIT_CODES[name]), rich_help_panel=group)(reporting)
-
-
-for group, commands in GROUPS.items():
-    for name, command in commands.items():
-        _register(group, name, command)
+app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError,), "tracegen: {}".format)

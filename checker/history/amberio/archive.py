@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.history.amberio.traced import lines_of
+from checker.trace.load import run_events
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
@@ -82,9 +82,7 @@ def check(run: Path, keys: ArchiveKeys) -> list[str]:
 
 def archive_events(traces: Path) -> list[ArchiveEvent]:
     """All archive events in the traces of a run."""
-    decode = msgspec.json.Decoder(ArchiveEvent).decode
-    files = sorted(traces.glob("*.ndjson"))
-    return [decode(line) for file in files for _, line in lines_of(file.read_bytes(), _KINDS)]
+    return list(run_events(traces, _KINDS, ArchiveEvent))
 
 
 def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys: ArchiveKeys) -> Iterator[str]:

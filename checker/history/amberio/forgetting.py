@@ -13,10 +13,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from checker.errors import CannotCheck
 from checker.history.amberio.operations import ObjectOperation
-
-COLLECT: Final = b'"event":"Collect"'
+from checker.trace.load import run_events
 
 
 class Forgotten(NamedTuple):
@@ -46,24 +44,16 @@ def forgotten(run: Path) -> dict[str, Forgotten]:
     tombstones: dict[str, set[int]] = {}
     highest: dict[str, int] = {}
     made: dict[str, set[int]] = {}
-    decode = msgspec.json.Decoder(_Line).decode
-    files = sorted(run.glob("traces/*.ndjson"))
-    if not any(COLLECT in file.read_bytes() for file in files):
+    if not any(run_events(run / "traces", ["Collect"], _Line)):
         return {}
-    for file in files:
-        text = file.read_bytes()
-        for number, line in enumerate(text[: text.rfind(b"\n") + 1].splitlines(), 1):
-            try:
-                event = decode(line)
-            except msgspec.MsgspecError as error:
-                raise CannotCheck(f"{file}:{number}: {error}") from None
-            if event.event == "Collect":
-                tombstones.setdefault(event.path, set()).add(event.was_generation)
-                highest[event.path] = max(highest.get(event.path, 0), event.was_generation)
-            elif event.event == "Floor":
-                highest[event.path] = max(highest.get(event.path, 0), event.generation)
-            elif event.event in ("Propose", "Claim") and event.outcome == "applied":
-                made.setdefault(event.path, set()).add(event.generation)
+    for event in run_events(run / "traces", ("Collect", "Floor", "Propose", "Claim"), _Line):
+        if event.event == "Collect":
+            tombstones.setdefault(event.path, set()).add(event.was_generation)
+            highest[event.path] = max(highest.get(event.path, 0), event.was_generation)
+        elif event.event == "Floor":
+            highest[event.path] = max(highest.get(event.path, 0), event.generation)
+        elif event.event in ("Propose", "Claim") and event.outcome == "applied":
+            made.setdefault(event.path, set()).add(event.generation)
     return {
         path: Forgotten(
             tuple(sorted(tombstones.get(path, set()) - {0})),

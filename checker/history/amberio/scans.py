@@ -14,16 +14,17 @@ exception in `_left_out`. Other paths may be: that depends on what was found whe
 
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, reduce
+from itertools import groupby
 from operator import xor
 from pathlib import Path
 from typing import NamedTuple, cast
 
 import msgspec
 
-from checker.errors import CannotCheck
-from checker.history.amberio.traced import ScanEvents, lines_of
+from checker.history.amberio.traced import ScanEvents
+from checker.trace.load import select_events, trace_files
 from checker.trace.slots import HASHES, HashName, in_slots
 from checker.verdict import Anomaly
 
@@ -114,10 +115,10 @@ class _Disk:
 
 
 @cache
-def _decoder(stamp_field: str) -> Callable[[bytes], _Line]:
+def _view(stamp_field: str) -> type[_Line]:
     stamp = ("stamp", Stamp | None, msgspec.field(name=stamp_field, default=None))
     line = msgspec.defstruct("Line", [stamp], bases=(_Line,), gc=False)
-    return msgspec.json.Decoder(cast(type[_Line], line)).decode
+    return cast(type[_Line], line)
 
 
 def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str | None = None) -> Iterator[Anomaly]:
@@ -125,20 +126,15 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
 
     `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
     """
-    decode = _decoder(scans.stamp)
+    view = _view(scans.stamp)
     pages: list[tuple[str, _Line]] = []
     merged: dict[str, _Merged] = {}
     deleted: defaultdict[str, list[Stamp]] = defaultdict(list)
-    files: defaultdict[str, list[tuple[int, Path]]] = defaultdict(list)
-    for file in run.glob("traces/*.ndjson"):
-        node, _, incarnation = file.stem.rpartition(".")
-        files[node].append((int(incarnation), file))
     names = (scans.response, scans.lose, scans.back, *scans.steps, *([page] if page else []))
-    for node, own in sorted(files.items()):
+    for node, own in groupby(trace_files(run / "traces"), key=lambda file: file.node):
         disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
-        for _, file in sorted(own):
-            text = file.read_bytes()
-            lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
+        for file in (each.path for each in own):
+            lines = list(select_events(file, names, view))
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
             for line in lines:
                 if line.deleted and (stamp := line.accepted or line.stamp):
@@ -151,7 +147,7 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
                 as_of = dict(response.as_of)
                 is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
                 wrong = "before it had caught up with what it lost" if is_early else _difference(response, shown)
-                if wrong and not _is_cut_off(response, text, decode):
+                if wrong and not _is_cut_off(response, file.read_bytes()):
                     subject = f"{node} answered a list with {response.count} paths ({file.stem}.{response.seq})"
                     yield Anomaly("scanned", f"{subject}, {wrong}", key=response.prefix)
     for node, line in pages:
@@ -186,14 +182,6 @@ def _left_out(
 
 def _covers(response: _Line, path: str) -> bool:
     return (response.after is None or path > response.after) and (response.until is None or path <= response.until)
-
-
-def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[bytes], _Line]) -> _Line:
-    try:
-        return decode(line)
-    except msgspec.MsgspecError as error:
-        number = text.count(b"\n", 0, start) + 1
-        raise CannotCheck(f"{file}:{number}: {error}") from None
 
 
 def _in_order(
@@ -237,11 +225,11 @@ def _difference(response: _Line, shown: dict[str, int]) -> str:
     return f"and they are not the {len(shown)} that it had accepted, or not as it had accepted them"
 
 
-def _is_cut_off(response: _Line, text: bytes, decode: Callable[[bytes], _Line]) -> bool:
+def _is_cut_off(response: _Line, text: bytes) -> bool:
     """Was the node killed for good before its trace had all steps that the response includes?"""
     last: defaultdict[int, int] = defaultdict(int)
     for line in text[: text.rfind(b"\n") + 1].splitlines():
         if b'"commit":' in line:
-            step = decode(line)
+            step = msgspec.json.decode(line, type=_Line)
             last[step.disk] = step.commit
     return any(commit > last[disk] for disk, commit in response.as_of)

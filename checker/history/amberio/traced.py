@@ -4,19 +4,19 @@ The section `history_options` of the manifest names these events. `served.py` ch
 them.
 """
 
-import re
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache, cached_property
-from itertools import chain
+from itertools import chain, count
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol, Self
+from typing import Final, NamedTuple, Self, cast
 
 import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.amberio.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
 from checker.history.amberio.operations import ObjectOperation
+from checker.trace.load import select_events, trace_files
 from checker.trace.manifest import Manifest
 from checker.trace.slots import HashName
 from checker.verdict import Anomaly
@@ -30,6 +30,9 @@ DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
     PRECONDITION_FAILED: ("refused",),
 }
 """Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
+
+
+ProposalId = tuple[int | str, ...] | int | str | None
 
 
 class ScanEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -115,33 +118,33 @@ class Page(NamedTuple):
     merged_from: frozenset[str] = frozenset()
 
 
-class TracedEvent(Protocol):
+class TracedEvent(msgspec.Struct, gc=False):
     """The fields of a trace line that are needed here. `known_by` links an acknowledgement to its proposal."""
 
     event: str
-    cause: tuple[str, ...]
-    request: str
-    replicas: tuple[str, ...]
-    write_replicas: int
-    path: str
-    generation: int
-    known_by: Hashable
-    operation: str
-    condition: str
-    condition_etag: str | None
-    condition_generation: int
-    versioned: bool
-    version: int
-    size_bytes: int | None
-    write_id: str | None
-    etag: str | None
-    deleted: bool
-    versions: tuple[int, ...]
-    outcome: str
-    prefix: str
-    after: str | None
-    next_after: str | None
-    items: tuple[Item, ...]
+    cause: tuple[str, ...] = ()
+    request: str = ""
+    replicas: tuple[str, ...] = ()
+    write_replicas: int = 0
+    path: str = ""
+    generation: int = 0
+    known_by: ProposalId = None
+    operation: str = ""
+    condition: str = ""
+    condition_etag: str | None = None
+    condition_generation: int = 0
+    versioned: bool = False
+    version: int = 0
+    size_bytes: int | None = None
+    write_id: str | None = None
+    etag: str | None = None
+    deleted: bool = False
+    versions: tuple[int, ...] = ()
+    outcome: str = ""
+    prefix: str = ""
+    after: str | None = None
+    next_after: str | None = None
+    items: tuple[Item, ...] = ()
 
 
 class Acknowledged(NamedTuple):
@@ -167,7 +170,7 @@ class TracedResponses:
         self.pages: defaultdict[tuple[str, str], list[tuple[int, Page]]] = defaultdict(list)
         """Place and page, by node and request id."""
         self.nodes: set[str] = set()
-        self.proposals: dict[tuple[str, Hashable], TracedEvent] = {}
+        self.proposals: dict[tuple[str, ProposalId], TracedEvent] = {}
         """By path and the value of `known_by`."""
         self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
         """The proposals to make a generation, by path and generation. At most one of each was chosen."""
@@ -259,60 +262,19 @@ def unserved(operation: ObjectOperation, text: str) -> Anomaly:
     return operation.anomaly("served", text)
 
 
-def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:
-    """The whole lines of a trace that are events of these kinds, each with its offset."""
-    # a pattern that begins with a literal is several times faster than one that matches from the start of each line
-    for found in re.finditer(rf'"event": ?"(?:{"|".join(map(re.escape, kinds))})".*\n'.encode(), text):
-        start = text.rfind(b"\n", 0, found.start()) + 1
-        yield start, text[start : found.end()]
-
-
 @cache
-def _decoder(known_by: str, write_replicas: str) -> "msgspec.json.Decoder[Any]":
-    by = msgspec.field(default=None, name=known_by)
-    fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
-        ("event", str),
-        ("cause", tuple[str, ...], ()),
-        ("request", str, ""),
-        ("replicas", tuple[str, ...], ()),
+def _view(known_by: str, write_replicas: str) -> type[TracedEvent]:
+    """TracedEvent, with the names that the traces have for two of its fields."""
+    fields = [
+        ("known_by", ProposalId, msgspec.field(default=None, name=known_by)),
         ("write_replicas", int, msgspec.field(default=0, name=write_replicas)),
-        ("path", str, ""),
-        ("generation", int, 0),
-        ("known_by", tuple[int | str, ...] | int | str | None, by),
-        ("operation", str, ""),
-        ("condition", str, ""),
-        ("condition_etag", str | None, None),
-        ("condition_generation", int, 0),
-        ("versioned", bool, False),
-        ("version", int, 0),
-        ("size_bytes", int | None, None),
-        ("write_id", str | None, None),
-        ("etag", str | None, None),
-        ("deleted", bool, False),
-        ("versions", tuple[int, ...], ()),
-        ("outcome", str, ""),
-        ("prefix", str, ""),
-        ("after", str | None, None),
-        ("next_after", str | None, None),
-        ("items", tuple[Item, ...], ()),
     ]
-    return msgspec.json.Decoder(msgspec.defstruct("Event", fields, gc=False))
+    return cast(type[TracedEvent], msgspec.defstruct("Event", fields, bases=(TracedEvent,), gc=False))
 
 
 def _events(run: Path, responses: ResponseEvents, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
     """The events of these kinds, with their nodes and places, in each node's order."""
-    decode = _decoder(responses.known_by, responses.write_replicas).decode
-    files = []
-    for file in run.glob("traces/*.ndjson"):
-        node, _, incarnation = file.stem.rpartition(".")
-        files.append((node, int(incarnation), file))
-    before = 0
-    for node, _, file in sorted(files):
-        text = file.read_bytes()
-        for start, line in lines_of(text, kinds):
-            try:
-                yield node, before + start, decode(line)
-            except msgspec.MsgspecError as error:
-                number = text.count(b"\n", 0, start) + 1
-                raise CannotCheck(f"{file}:{number}: {error}") from None
-        before += len(text)
+    view, numbers = _view(responses.known_by, responses.write_replicas), count()
+    for file in trace_files(run / "traces"):
+        for event in select_events(file.path, kinds, view):
+            yield file.node, next(numbers), event

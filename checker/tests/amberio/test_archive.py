@@ -8,7 +8,7 @@ from checker.history.amberio.archive import ArchiveEvent, ArchiveKeys, Arrival
 KEYS = ArchiveKeys("cluster/", "run/")
 
 
-def accusations(writes: list[Arrival], events: list[ArchiveEvent]) -> list[str]:
+def contradicted(writes: list[Arrival], events: list[ArchiveEvent]) -> list[str]:
     return list(archive.contradictions(writes, events, keys=KEYS))
 
 
@@ -56,8 +56,8 @@ ALL = [FIRST, SECOND, GONE, THIRD]
 def test_writes_that_arrive_as_the_traces_say_are_accepted() -> None:
     refused = put(SECOND, None, is_refused=True)
     writes = [put(FIRST, "e1"), put(SECOND, "e2"), refused, delete("e2"), put(THIRD, "e4")]
-    assert accusations(writes, ALL) == []
-    assert accusations([Arrival("cluster/probe", None, None)], []) == []
+    assert contradicted(writes, ALL) == []
+    assert contradicted([Arrival("cluster/probe", None, None)], []) == []
 
 
 @pytest.mark.parametrize(
@@ -78,32 +78,32 @@ def test_writes_that_arrive_as_the_traces_say_are_accepted() -> None:
     ],
 )
 def test_a_write_that_asks_for_something_else_than_its_ship_claims_is_refused(write: Arrival, expected: str) -> None:
-    (line,) = accusations([write], [SECOND, GONE])
+    (line,) = contradicted([write], [SECOND, GONE])
     assert line.startswith(f"run/k: {expected}")
 
 
 def test_a_shipment_that_a_trace_calls_done_was_taken_by_the_archive() -> None:
     done = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
-    assert accusations([put(FIRST, "e1")], [FIRST, done]) == []
+    assert contradicted([put(FIRST, "e1")], [FIRST, done]) == []
     expected = ["run/k: n1.1.9 says that the archive took n1.1.1, but it has no record of that"]
-    assert accusations([], [FIRST, done]) == expected
-    assert accusations([put(FIRST, None, is_refused=True)], [FIRST, done]) == expected
+    assert contradicted([], [FIRST, done]) == expected
+    assert contradicted([put(FIRST, None, is_refused=True)], [FIRST, done]) == expected
 
 
 def test_a_late_deletion_may_remove_only_what_has_the_bytes_that_it_saw() -> None:
     late = [put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")]
-    (line,) = accusations([*late, delete("e2")], ALL)
+    (line,) = contradicted([*late, delete("e2")], ALL)
     assert line == "the archive went back: run/k was at generation 4, and then the deletion of generation 3 removed it"
-    assert accusations([*late[:2], put(THIRD, "e2"), delete("e2")], ALL) == []
+    assert contradicted([*late[:2], put(THIRD, "e2"), delete("e2")], ALL) == []
 
 
 def test_an_invalidation_is_explained_by_a_late_older_write_or_a_newer_deletion_and_by_nothing_else() -> None:
     held = [put(FIRST, "e1"), put(SECOND, "e2")]
-    assert accusations([*held, put(FIRST, "e1")], [*ALL, invalidation(2)]) == []
-    assert accusations([*held, delete("e2")], [*ALL, invalidation(2)]) == []
-    (line,) = accusations(held, [*ALL, invalidation(2)])
+    assert contradicted([*held, put(FIRST, "e1")], [*ALL, invalidation(2)]) == []
+    assert contradicted([*held, delete("e2")], [*ALL, invalidation(2)]) == []
+    (line,) = contradicted(held, [*ALL, invalidation(2)])
     assert line.startswith("n1.1.99 invalidates generation 2 of run/k")
     # where there is no object, a deletion counts as held until a late write arrives
     looked = ArchiveEvent(node="n1", incarnation=1, seq=5, event="Probe", path="run/k", generation=3, deleted=True)
-    assert accusations([put(FIRST, "e1")], [FIRST, looked, invalidation(3)]) == []
-    assert accusations([], [looked, invalidation(3)]) != []
+    assert contradicted([put(FIRST, "e1")], [FIRST, looked, invalidation(3)]) == []
+    assert contradicted([], [looked, invalidation(3)]) != []

@@ -43,7 +43,7 @@ def accept(commit: int, path: str, what: str = "object") -> dict[str, Any]:
     return {"event": "Accept", "commit": commit} | about
 
 
-def answer(commit: int, shown: Iterable[tuple[str, int]], **asked: Any) -> dict[str, Any]:
+def scan_response(commit: int, shown: Iterable[tuple[str, int]], **asked: Any) -> dict[str, Any]:
     digests = [xxhash.xxh3_64_intdigest(f"{round_} n1 {path}".encode()) for path, round_ in shown]
     digest = list(accumulate(digests, int.__xor__, initial=0))[-1]
     fields = {"as_of": [[1, commit]], "count": len(digests), "digest": digest}
@@ -83,7 +83,7 @@ def test_a_response_is_right_if_it_has_just_what_was_accepted_by_then(
     place = data.draw(st.integers(0, len(events)))
 
     def anomalies_with(shown: dict[str, int]) -> list[str]:
-        return anomalies([*events[:place], answer(commit, shown.items(), **asked), *events[place:]])
+        return anomalies([*events[:place], scan_response(commit, shown.items(), **asked), *events[place:]])
 
     assert anomalies_with(shown) == []
     for path, round_ in shown.items():
@@ -96,22 +96,22 @@ def test_a_node_that_lost_its_disk_has_nothing_before_it_accepts_something_again
     lost = {"event": "Lose", "slots": None, "total_slots": 16}
     back = {"event": "Back", "commit": 1, "slots": None, "total_slots": 16}
     before = [accept(1, "a")]
-    assert anomalies(before, [answer(0, [("a", 1)])]) == []
-    assert anomalies(before, [lost, back, answer(1, [])]) == []
-    assert anomalies(before, [lost, back, answer(1, [("a", 1)])])
+    assert anomalies(before, [scan_response(0, [("a", 1)])]) == []
+    assert anomalies(before, [lost, back, scan_response(1, [])]) == []
+    assert anomalies(before, [lost, back, scan_response(1, [("a", 1)])])
 
 
 def test_a_node_that_lost_its_disks_answers_no_list_before_each_of_them_is_back() -> None:
     first, second = ({"event": "Back", "commit": 1, "disk": disk, "slots": [disk], "total_slots": 3} for disk in (1, 2))
-    (early,) = anomalies([answer(0, [], as_of=[[1, 1], [2, 0]]), first, second])
+    (early,) = anomalies([scan_response(0, [], as_of=[[1, 1], [2, 0]]), first, second])
     assert "before it had caught up" in early
-    assert anomalies([answer(0, [], as_of=[[1, 1], [2, 1]]), first, second]) == []
+    assert anomalies([scan_response(0, [], as_of=[[1, 1], [2, 1]]), first, second]) == []
 
 
 def test_a_response_is_not_checked_if_the_trace_ends_before_what_it_includes() -> None:
     """The node was killed for good before it had written the step's line."""
-    assert anomalies([accept(1, "a"), answer(2, [("a", 1), ("b", 2)])]) == []
-    assert anomalies([accept(1, "a"), answer(1, [("a", 1), ("b", 2)])])
+    assert anomalies([accept(1, "a"), scan_response(2, [("a", 1), ("b", 2)])]) == []
+    assert anomalies([accept(1, "a"), scan_response(1, [("a", 1), ("b", 2)])])
 
 
 @given(st.sets(st.sampled_from(PATHS)), st.sets(st.sampled_from(PATHS)), st.sampled_from((None, "b/2")))
@@ -132,8 +132,8 @@ def test_a_page_has_what_all_responses_have_alike_that_it_was_merged_from(
         page: dict[str, Any] = {"event": "List", "prefix": "", "after": None, "next_after": next_after, "items": items}
         page["cause"] = [f"n1.1.{len(first) + 1}", f"n1.2.{len(older) + 2}"]
         return anomalies(
-            [*first, answer(len(first), heads.items())],
-            [lost, *older, answer(len(older), second.items()), page],
+            [*first, scan_response(len(first), heads.items())],
+            [lost, *older, scan_response(len(older), second.items()), page],
         )
 
     assert anomalies_with(must) == [] == anomalies_with(sorted(here | stale))

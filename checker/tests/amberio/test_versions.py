@@ -30,15 +30,15 @@ def operation(kind: str, client: str, invoke_us: int, return_us: int | None, **f
 def put(
     client: str, invoke_us: int, return_us: int | None, generation: int | None = None, **fields: Any
 ) -> ObjectOperation:
-    answered: dict[str, Any] = {"write_id": client, "sha256": sha256_of(client), "versioned": True}
+    result: dict[str, Any] = {"write_id": client, "sha256": sha256_of(client), "versioned": True}
     if generation is not None:
-        answered |= {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(client)}
-    return operation("put", client, invoke_us, return_us, **{**answered, **fields})
+        result |= {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(client)}
+    return operation("put", client, invoke_us, return_us, **{**result, **fields})
 
 
 def mark(client: str, invoke_us: int, return_us: int | None, generation: int | None = None) -> ObjectOperation:
-    answered = {} if generation is None else {"generation": generation, "version": generation, "deleted": True}
-    return operation("mark", client, invoke_us, return_us, write_id=client, versioned=True, **answered)
+    result = {} if generation is None else {"generation": generation, "version": generation, "deleted": True}
+    return operation("mark", client, invoke_us, return_us, write_id=client, versioned=True, **result)
 
 
 def erase(
@@ -57,8 +57,8 @@ def shown(body_of: str) -> dict[str, Any]:
 
 
 def get(client: str, at_us: int, generation: int, body_of: str, version: int | None, **fields: Any) -> ObjectOperation:
-    answered = {"generation": generation, "version": version, **shown(body_of)}
-    return operation("get", client, at_us, at_us + 5, **{**answered, **fields})
+    result = {"generation": generation, "version": version, **shown(body_of)}
+    return operation("get", client, at_us, at_us + 5, **{**result, **fields})
 
 
 def get_version(client: str, at_us: int, of: int, generation: int, body_of: str = "", **fields: Any) -> ObjectOperation:
@@ -82,9 +82,9 @@ def listed_versions(client: str, at_us: int, *versions: tuple[int, str]) -> Obje
 
 
 def copy(client: str, invoke_us: int, generation: int, source: str, body_of: str, **fields: Any) -> ObjectOperation:
-    answered = {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(body_of)}
+    result = {"generation": generation, "version": generation, "deleted": False, "etag": etag_of(body_of)}
     return operation(
-        "copy", client, invoke_us, invoke_us + 5, write_id=client, versioned=True, source=source, **answered, **fields
+        "copy", client, invoke_us, invoke_us + 5, write_id=client, versioned=True, source=source, **result, **fields
     )
 
 

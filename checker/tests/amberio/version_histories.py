@@ -65,7 +65,7 @@ class Path:
 
 
 def _applied(paths: dict[str, Path], asked: ObjectOperation) -> ObjectOperation:
-    """Carry out an operation, and return the response."""
+    """Execute an operation, and return the response."""
     path = paths.get(asked.path, Path(True))
     if asked.kind == "list":
         listed = [(name, etag_of(each.current.body)) for name, each in sorted(paths.items()) if each.current.body]

@@ -26,9 +26,9 @@ def histories(draw: st.DrawFn) -> list[Access]:
 
 def is_explained(history: list[Access]) -> bool:
     """Try every order, and every choice of unanswered writes that never took effect."""
-    unanswered = [each for each in history if each.ended == math.inf]
-    for count in range(len(unanswered) + 1):
-        for never in itertools.combinations(unanswered, count):
+    unknown = [each for each in history if each.ended == math.inf]
+    for count in range(len(unknown) + 1):
+        for never in itertools.combinations(unknown, count):
             rest = [each for each in history if each not in never]
             if any(_explains(order) for order in itertools.permutations(rest)):
                 return True

@@ -22,6 +22,6 @@ WRONG = {
     "a write that arrived with another generation": arrived([put(FIRST, "e1", generation=5)]),
     "a shipment that never arrived": arrived([], SHIPPED),
     "a late deletion that removed a newer object": arrived([ONE, TWO, FOUR, delete("e2")]),
-    "a doubt without a late write": arrived([ONE, TWO, FOUR], invalidation(2)),
-    "a doubt of what never arrived": arrived([ONE, TWO, delete("e2"), ONE], invalidation(4)),
+    "an invalidation without a late write": arrived([ONE, TWO, FOUR], invalidation(2)),
+    "an invalidation of what never arrived": arrived([ONE, TWO, delete("e2"), ONE], invalidation(4)),
 }

@@ -9,7 +9,7 @@ from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ListedVersion, ObjectOperation
 from checker.tests.amberio.register_histories import PATH, etag_of
 from checker.tests.amberio.test_history import delete, get, operation, put
-from checker.tests.amberio.test_scans import accept, answer
+from checker.tests.amberio.test_scans import accept, scan_response
 from checker.tests.rules.records import Line, Records
 
 
@@ -60,7 +60,7 @@ UPLOAD = replace(W1, parts=2, is_id_traced=False)
 REPLAY = write(3, "w1", 1, "replayed")
 GIVEN_UP = put("w1", 0, 10, node="n1", outcome="failed", status=503)
 STORED = accept(1, PATH) | {"write_id": "w1"}
-SCANNED = [accept(1, PATH), answer(1, [(PATH, 1)])]
+SCANNED = [accept(1, PATH), scan_response(1, [(PATH, 1)])]
 NULL_READ = get("r", 40, 50, 2, "w1", node="n1", of_version=0, version=0)
 TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
 FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9, request="f")
@@ -241,18 +241,19 @@ WRONG = {
         [W1, V2, listed(versions=[LATEST, LATEST, null(E1, is_latest=False)])], [*T1, *TV2, page(ITEM_V2)]
     ),
     # scans
-    "a scan without what was accepted": Records([], [accept(1, PATH), answer(1, [])]),
-    "a scan with another head": Records([], [accept(1, PATH), answer(1, [(PATH, 2)])]),
-    "a scan with another count": Records([], [accept(1, PATH), answer(1, [(PATH, 1)], count=2)]),
-    "a scan before the node had caught up": Records([], [answer(0, []), {"event": "Back", "commit": 1}]),
+    "a scan without what was accepted": Records([], [accept(1, PATH), scan_response(1, [])]),
+    "a scan with another head": Records([], [accept(1, PATH), scan_response(1, [(PATH, 2)])]),
+    "a scan with another count": Records([], [accept(1, PATH), scan_response(1, [(PATH, 1)], count=2)]),
+    "a scan before the node had caught up": Records([], [scan_response(0, []), {"event": "Back", "commit": 1}]),
     "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
     "a page of other nodes' scans, without what was written after a deletion": Records(
-        [], [page(cause=["n2.1.4"])], {"n2": [accept(1, PATH), NEWER, accept(3, PATH), answer(3, [(PATH, 3)])]}
+        [], [page(cause=["n2.1.4"])], {"n2": [accept(1, PATH), NEWER, accept(3, PATH), scan_response(3, [(PATH, 3)])]}
     ),
     "a page without what its node's own scan had": Records([], [*SCANNED, NEWER, page(cause=["n1.1.2"])]),
     "a page without what other nodes' scans had": Records([], [page(cause=["n2.1.2"])], {"n2": SCANNED}),
     "a page of too few nodes": Records(
-        [], [answer(0, []), page(cause=["n1.1.1"]), read(0) | {"replicas": ["n1", "n2", "n3"], "write_quorum": 2}]
+        [],
+        [scan_response(0, []), page(cause=["n1.1.1"]), read(0) | {"replicas": ["n1", "n2", "n3"], "write_quorum": 2}],
     ),
     # run.json
     "another write quorum than was configured": Records(

@@ -13,7 +13,7 @@ from checker.trace.pack import Packer
 
 
 def first_broken(lock: LockRun) -> BrokenRule | None:
-    """The first fault in the traces of the door."""
+    """The first broken rule in the traces of the door."""
     manifest = manifests.read(lock.manifest)
     traces = load(lock.write(), manifest)
     [behaviour] = by_key(traces, linear_extension(traces))
@@ -112,7 +112,7 @@ def test_a_cause_that_must_be_of_the_same_node_is_not_of_another(lock: LockRun) 
 @pytest.fixture
 def opening(lock: LockRun) -> LockRun:
     """A manifest that requires a restarted node to look before it takes; b has restarted."""
-    say_in_manifest(lock, 'replay = "ReplayLook"\n', 'replay = "ReplayProbe"\nopens = ["Take"]\n')
+    say_in_manifest(lock, 'replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Take"]\n')
     lock.add("a", "Make", "door", fence=5, by="a")
     return lock
 
@@ -165,7 +165,7 @@ def test_an_incarnation_records_what_it_found_only_once(opening: LockRun) -> Non
         ),
         (TAKE, TAKE.replace("count", 'by_kind = { mode = { Look = "hasty" } }, count'), "kinds that may be its cause"),
         (TAKE, TAKE.replace("count", "twice = true, count"), "event.Take.causes.twice is True; give count, each"),
-        ('replay = "ReplayLook"\n', 'replay = "ReplayProbe"\nopens = ["Steal"]\n', "there is no other event 'Steal'"),
+        ('replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Steal"]\n', "there is no other event 'Steal'"),
     ],
 )
 def test_a_manifest_with_a_rule_about_nothing_is_refused(lock: LockRun, old: str, new: str, expected: str) -> None:
