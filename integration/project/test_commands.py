@@ -61,7 +61,7 @@ ELSEWHERE = {
     "tracegen replay": "tracegen/search/tests/test_soak.py",
     "tracegen mutants": "tracegen/search/tests/test_mutants.py",
     "tracegen s3": "tracegen/systems/s3/tests/test_conformance.py",
-    "tracegen system": "tracegen/systems/tests/test_systems.py",
+    "tracegen run --system": "tracegen/systems/tests/test_systems.py",
 }
 """Commands, by their beginning, that need more than a shell, or hours; and what runs them, or does the same."""
 

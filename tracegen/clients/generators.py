@@ -21,13 +21,13 @@ OVERSLEEP_S: Final = 4.0
 OVERSLEEP_SHARE: Final = 0.02
 
 
-def chosen_generator(system: System, name: str | None) -> Generator:
+def chosen_generator(system: System, name: str) -> Generator:
     """The system's workload of this name, or its first. `append:serializable` is `append` with a variant of its model.
 
     Raises HarnessError if the system has no such workload.
     """
     offered = [_built_in(each) if isinstance(each, str) else each for each in system.workloads]
-    exact = [each for each in offered if name in (None, each.name)]
+    exact = [each for each in offered if name in ("", each.name)]
     if found := exact or [each for each in offered if each.name.partition(":")[0] == name]:
         return found[0]
     names = ", ".join(each.name for each in offered) or "none"
